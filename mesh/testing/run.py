@@ -13,6 +13,8 @@ from typing import Final
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.testing.adversaries import add_adversaries
 from mesh.testing.invariants.checks import Violation, check_invariants, count_open_taps
+from mesh.testing.invariants.claims import ClaimsProbe
+from mesh.testing.invariants.grants import GrantsProbe
 from mesh.testing.invariants.liveness import LivenessProbe
 from mesh.testing.invariants.nights import NightProbe
 from mesh.testing.invariants.reachability import ReachabilityProbe, write_markers
@@ -20,6 +22,7 @@ from mesh.testing.scenario import Scenario
 from mesh.testing.venue_sim.faults import FaultInjector
 from mesh.testing.venue_sim.layouts import Layouts
 from mesh.testing.venue_sim.operator_actions import SimOperator
+from mesh.testing.venue_sim.outage import LedgerOutage
 from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
 from reader.tap.events import TapNotice
@@ -62,6 +65,8 @@ class SimulationResult:
     """The version at the start, which is lower if a manager raised it."""
     updates: dict[str, int] = field(default_factory=dict)
     """Counts about standing updates (docs/design/checks.md, "updates-agree")."""
+    honest_sales: dict[str, int] = field(default_factory=dict)
+    """The single-tap sales to guests who are no thieves: "paid", or the reason for the decline."""
 
     @property
     def holds(self) -> bool:
@@ -98,6 +103,10 @@ def play(
         operator = SimOperator(world, crowd)
         operator.schedule()
         nights = NightProbe(world) if scenario.nights else None
+        if scenario.outage is not None:
+            LedgerOutage(world, scenario.outage)
+            ClaimsProbe(world)
+            GrantsProbe(world)
         _advance(world, scenario.duration_s, progress)
         _advance_until(world, lambda: not operator.pending and not faults.credits.pending, scenario.settle_s, progress)
         if scenario.layouts:
@@ -208,4 +217,5 @@ def collect_result(world: World) -> SimulationResult:
         rules=world.truth.rules,
         initial_rules=world.initial_rules,
         updates=dict(sorted(world.standings_oracle.counts.items())),
+        honest_sales=dict(sorted(world.truth.honest_sales.items())),
     )

@@ -36,6 +36,7 @@ from typing import Any, Final, TypeVar, Union, get_args, get_origin, get_type_hi
 
 from mesh.core.text import decode_text, suggest_name
 from mesh.errors import LocalError
+from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
 from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.payments.formats.rules_history import rules_of
 from mesh.replication.overlay import LINKS_WANTED
@@ -166,6 +167,20 @@ class ZoneConfig:
     """Alternating uptime and downtime of the access point. Zeros mean that it stays up."""
     metered: bool = False
     """True if, until the faults are healed, its gateways download standing updates but not other zones' sales."""
+    courier_minutes: int = 0
+    """The zone's courier interval in the venue configuration; 0 for none."""
+
+
+@dataclass(frozen=True, slots=True)
+class OutageConfig:
+    """One long outage of the ledger."""
+
+    absent: float = 0.0
+    """Fraction of seeds in which it lasts for the whole safety phase."""
+    begins_s: tuple[float, float] = (60.0, 120.0)
+    lasts_s: tuple[float, float] = (60.0, 120.0)
+    restored: float = 0.0
+    """Fraction of the other seeds in which the ledger returns from a backup."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,6 +248,8 @@ class PeopleConfig:
     """The time between two purchases of a thief."""
     returns_cups: float = 0.0
     """Probability that a guest with a balance returns cups at a bar instead of buying."""
+    retries_after_timeout: bool = False
+    """If True, a guest taps again after an online check has timed out. Otherwise staff cancels the order."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,6 +310,8 @@ class Scenario:
     """The number of random network layouts for the reachability check (:mod:`mesh.testing.venue_sim.layouts`)."""
     rules: int = RULES_LATEST
     """The version of the accounting rules. A run with the action `upgrade_rules` starts on an earlier one."""
+    outage: OutageConfig | None = None
+    """With one, devices write heartbeats, and their claims are checked (:mod:`mesh.testing.invariants.claims`)."""
 
     @property
     def devices(self) -> int:
@@ -355,6 +374,8 @@ def validate_scenario(scenario: Scenario) -> None:
     _check_name("name", scenario.name, SCENARIO_NAME_CHARS_MAX)
     for zone in scenario.zones:
         _check_name("a zone's name", zone.name, ZONE_NAME_CHARS_MAX)
+        if zone.courier_minutes > COURIER_INTERVAL_MINUTES_MAX:
+            raise BadScenario(f"courier_minutes must be at most {COURIER_INTERVAL_MINUTES_MAX}")
     for courier in scenario.couriers:
         _check_courier(courier, names)
     _check_kinds("fault", scenario.faults, [fault.value for fault in Fault])
@@ -374,6 +395,7 @@ def validate_scenario(scenario: Scenario) -> None:
     _check_actions(scenario)
     _check_rules(scenario)
     _check_credit_faults(scenario)
+    _check_outage(scenario)
 
 
 def _check_rules(scenario: Scenario) -> None:
@@ -397,6 +419,21 @@ def _check_credit_faults(scenario: Scenario) -> None:
     tills = sum(zone.tills for zone in scenario.zones)
     if scenario.faults.get(Fault.LATE_CREDIT.value) and not returns_deposits and tills < 2:
         raise BadScenario(f"late_credit needs two tills: bars return no deposits under version {scenario.rules}")
+
+
+def _check_outage(scenario: Scenario) -> None:
+    if scenario.outage is None:
+        return
+    if not any(zone.gateways for zone in scenario.zones):
+        raise BadScenario("outage needs a gateway in some zone: without one no device ever reaches the ledger")
+    if scenario.outage.begins_s[1] >= scenario.duration_s:
+        raise BadScenario("outage.begins_s must be below duration_s")
+    has_own_ledger_faults = Fault.SETTLEMENT_POWER_CUT.value in scenario.faults or any(scenario.actions.values())
+    if has_own_ledger_faults or scenario.layouts or scenario.phones.follow_page or any(scenario.adversaries.values()):
+        raise BadScenario(
+            "outage cannot be combined with settlement_power_cut, actions, layouts, adversaries or phones.follow_page: "
+            "its oracle would not know who reaches the ledger"
+        )
 
 
 def _check_actions(scenario: Scenario) -> None:
@@ -441,6 +478,8 @@ def _check_values(scenario: Scenario) -> None:
     shares = {f"people.{name}": getattr(people, name) for name in PROBABILITY_FIELDS}
     shares["real_signatures"] = scenario.real_signatures
     shares |= {"phones.killed": scenario.phones.killed, "phones.emptied": scenario.phones.emptied}
+    if scenario.outage is not None:
+        shares |= {"outage.absent": scenario.outage.absent, "outage.restored": scenario.outage.restored}
     if len(people.by_hour) not in {0, 24}:
         raise BadScenario(f"people.by_hour needs a factor for each of 24 hours, not {len(people.by_hour)}")
     for zone in scenario.zones:

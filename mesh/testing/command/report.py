@@ -106,6 +106,7 @@ def _format_run(outcome: SimulationResult, real_s: float) -> Iterator[str]:
     yield f"  entries     {outcome.entries}, each sent {outcome.copies:g} times per receiving device"
     declined = _format_counts({_DECLINE_NAMES.get(code, code): n for code, n in outcome.declined.items()})
     yield f"  orders      {outcome.paid} paid; declined: {declined}; unfinished: {outcome.open_taps}"
+    yield f"  guests      {_format_declines(Counter(outcome.honest_sales))}"
     yield f"  wristbands  {outcome.cards_copied} cloned, rolled back or lost, {outcome.conflicts} with a double spend"
     yield f"  updates     {_format_counts(outcome.updates)}"
     yield f"  faults      {_format_counts(outcome.fired)}"
@@ -123,6 +124,7 @@ def _format_sweep(report: SimReport) -> Iterator[str]:
     paid, entries = sum(result.paid for result in outcomes), sum(result.entries for result in outcomes)
     conflicts = sum(result.conflicts for result in outcomes)
     yield f"  {paid:,} orders paid, {entries:,} entries, {conflicts:,} wristbands with a double spend"
+    yield f"  {_format_declines(sum((Counter(result.honest_sales) for result in outcomes), Counter[str]()))}"
     updates = sum((Counter(result.updates) for result in outcomes), Counter[str]())
     yield f"  standing updates: {_format_counts(dict(sorted(updates.items())))}"
     upgraded = sum(result.initial_rules != result.rules for result in outcomes)
@@ -130,6 +132,15 @@ def _format_sweep(report: SimReport) -> Iterator[str]:
     yield f"  rules version {report.scenario.rules}{upgrades}"
     if failed:
         yield f"  failed: {', '.join(str(result.seed) for result in failed)}"
+
+
+def _format_declines(sales: Counter[str]) -> str:
+    total = sales.total()
+    if not total:
+        return "no honest sales"
+    declines = ((reason, count) for reason, count in sales.most_common() if reason != "paid")
+    shares = ", ".join(f"{_DECLINE_NAMES.get(reason, reason)} {count / total:.1%}" for reason, count in declines)
+    return f"{1 - sales['paid'] / total:.1%} of {total:,} honest sales declined{shares and f': {shares}'}"
 
 
 def _format_counts(counts: Mapping[str, int]) -> str:

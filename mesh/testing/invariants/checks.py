@@ -59,6 +59,8 @@ class Invariant(Enum):
     LIVENESS = "liveness"
     NIGHT_COMPLETE = "night-complete"
     UPDATES_AGREE = "updates-agree"
+    CLAIMS_TRUE = "claims-true"
+    GRANTS_CURRENT = "grants-current"
 
 
 @dataclass(frozen=True, slots=True)
@@ -458,6 +460,8 @@ CHECKERS: Final[dict[Invariant, Callable[[World], Iterator[str]]]] = {
     Invariant.LIVENESS: _check_liveness,
     Invariant.NIGHT_COMPLETE: lambda world: iter(sorted(world.truth.false_verdicts)),
     Invariant.UPDATES_AGREE: check_standings,
+    Invariant.CLAIMS_TRUE: lambda world: iter(sorted(world.truth.false_claims)),
+    Invariant.GRANTS_CURRENT: lambda world: iter(world.truth.outdated_grants),
 }
 
 

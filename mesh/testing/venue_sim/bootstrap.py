@@ -12,7 +12,7 @@ from mesh.core.log_flags import LogFlag, flagged_nonce
 from mesh.device.writing import write_batches
 from mesh.limits import BATCH_ENTRIES_MAX, BUNDLE_BOXES_PER_ENTRY_MAX
 from mesh.payments.formats.offline_limits import ConfiguredLimits
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
 from mesh.testing.scenario import Scenario
 from mesh.testing.venue_sim.cash_drawer import COIN_MINOR
 from mesh.testing.venue_sim.device import SimDevice
@@ -42,7 +42,11 @@ class BootstrapLog:
         genesis = self._append(Kind.GENESIS, encode_genesis(office.certificate.der, nonce, Lane.CONTROL, ()))
         self.log_id = entry_id(genesis)[:LOG_ID_BYTES]
         config = make_venue_config(office, scenario, rules=rules)
-        self._append(Kind.VENUE_CHANGE, make_initial_change(self.log_id, config))
+        initial_change = make_initial_change(self.log_id, config)
+        self._append(Kind.VENUE_CHANGE, initial_change)
+        if intervals := tuple((zone.name, zone.courier_minutes) for zone in scenario.zones if zone.courier_minutes):
+            edit = ConfigEdit(courier_zones=intervals)
+            self._append(Kind.VENUE_CHANGE, make_change([initial_change], self.log_id, edit))
         for device in (*devices, settlement):
             self._append(Kind.DEVICE, device.certificate.der)
         if scenario.phones.count or scenario.actions:

@@ -33,6 +33,7 @@ from reader.tap.machine import ORDER_TIMEOUT_S, TapState
 from reader.tap.phases import Armed
 from reader.tap.ports import JournalTransaction, ReaderIdentity
 from reader.tap.venue_views import VenueViews
+from reader.wristbands.presented import PresentedWristband
 from reader.wristbands.refusal import DeclineReason
 
 READ_S: Final = (0.015, 0.040)
@@ -71,9 +72,17 @@ class SimCheckout:
         self._card_terminal = card_terminal
         self._card_responses: deque[tuple[ChargeResponse, int]] = deque()
         """Queued bank card terminal responses, each with its request number."""
+        site = process.site
         venue = self._venue = VenueViews(
-            process.views, process.name_of, self._now_us, lambda: bool(process.links), is_metered=process.is_metered
+            process.views,
+            process.name_of,
+            self._now_us,
+            lambda: bool(process.links),
+            is_metered=process.is_metered,
+            connection=None if site is None else lambda: site.connection,
         )
+        if site is not None:
+            site.on_connected = venue.on_connected
         process.on_remote_batch = venue.on_batch_received
         identity = ReaderIdentity(process.enrolled.certificate, process.enrolled, process.views.trust)
         own, logs = process.storage.own, [process.node.frontier.logs[log_id] for log_id in process.own_logs]
@@ -88,8 +97,8 @@ class SimCheckout:
         self._activation = 0
         """Incremented when a wristband arrives or leaves, to invalidate reads in progress."""
         self._writing: _PendingWrite | None = None
-        self._is_outdated = False
-        """True if a standing update calls the last record that was read outdated."""
+        self.presented: PresentedWristband | None = None
+        """The last wristband that was read."""
         self._busy = False
         self._inbox: deque[events.Event] = deque()
         process.append_genesis(Lane.MONEY)
@@ -144,7 +153,7 @@ class SimCheckout:
                 return
             self._verify_acknowledgements(band)
             event = self._checkout.read(band.content, band.serial, b"", started_us)
-            self._is_outdated = event.presented.settlement.presumed_verdict is not None
+            self.presented = event.presented
             self._post(event)
 
         self._clock.after(self._rng.uniform(*READ_S), read)
@@ -208,7 +217,8 @@ class SimCheckout:
         self._busy = False
 
     def _show(self, screen: events.Screen) -> None:
-        if self._is_outdated and _is_failed_check(screen):
+        is_outdated = self.presented is not None and self.presented.settlement.presumed_verdict is not None
+        if is_outdated and _is_failed_check(screen):
             self._process.world.on_declined_by_update()
         self._on_screen(screen)
 

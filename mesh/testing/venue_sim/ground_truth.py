@@ -37,6 +37,8 @@ class GroundTruth:
     double_spent: dict[tuple[bytes, bytes], bytes] = field(default_factory=dict)
     """The wristband id for each pair of tap ids that spent the same record at honest devices."""
     declined: Counter[str] = field(default_factory=Counter)
+    honest_sales: Counter[str] = field(default_factory=Counter)
+    """The single-tap sales to guests who are no thieves: "paid", or the reason for the decline."""
     notices: Counter[str] = field(default_factory=Counter)
     cloned_wristbands: set[bytes] = field(default_factory=set)
     """Ids of wristbands that were cloned, rolled back or lost, and so may legitimately be in conflict."""
@@ -63,6 +65,9 @@ class GroundTruth:
     """The layouts in which devices that could reach each other did not converge."""
     false_verdicts: set[str] = field(default_factory=set)
     """Nights that were wrongly reported as complete, or that never became complete."""
+    false_claims: set[str] = field(default_factory=set)
+    """What devices said or took during an outage, against the truth."""
+    outdated_grants: list[str] = field(default_factory=list)
     bands: list[SimWristband] = field(default_factory=list)
     """The guests' original wristbands, excluding clones and replacements."""
     forged_slots: set[bytes] = field(default_factory=set)

@@ -31,6 +31,15 @@ class SettlementHistory(Protocol):
     def has_settled(self, record: bytes) -> bool: ...
 
 
+def offline_ceiling_minor(limits: LimitsConfig) -> int:
+    ceiling = limits.offline_ceiling_cents
+    return DEFAULT_CEILING_IN_CAPS * limits.per_tap_cap_cents if ceiling is None else ceiling
+
+
+def offline_taps_max(limits: LimitsConfig) -> int:
+    return DEFAULT_OFFLINE_TAPS if limits.offline_taps is None else limits.offline_taps
+
+
 def find_limit_violation(intent: Intent, limits: LimitsConfig, service: SettlementHistory) -> str:
     """Describe how an approved tap violated the offline limits; return "" if it did not."""
     if not intent.witness:
@@ -47,11 +56,10 @@ def find_limit_violation(intent: Intent, limits: LimitsConfig, service: Settleme
             return "reset the offline counters at a record that the settlement service has not seen"
     if intent.operation not in DEBITS or is_approved:
         return ""
-    ceiling = limits.offline_ceiling_cents
-    if written.offline_spent > (DEFAULT_CEILING_IN_CAPS * limits.per_tap_cap_cents if ceiling is None else ceiling):
+    if written.offline_spent > offline_ceiling_minor(limits):
         return f"approved a tap that brought offline spending to {written.offline_spent}"
     taps = written.seq - written.allowance_seq
-    if taps > (DEFAULT_OFFLINE_TAPS if limits.offline_taps is None else limits.offline_taps):
+    if taps > offline_taps_max(limits):
         return f"approved {taps} consecutive offline taps"
     return ""
 

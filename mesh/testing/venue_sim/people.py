@@ -7,11 +7,12 @@ to the screen: they retry, cancel, answer a prompt, leave or try another checkou
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from mesh.core.kinds import Operation, Role
 from mesh.limits import CHECK_TIMEOUT_S
+from mesh.payments.formats.offline_limits import Limit
 from mesh.testing.scenario import Fault, PeopleConfig
 from mesh.testing.venue_sim.attendee import Attendee, CheckoutVisit
 from mesh.testing.venue_sim.device import SimDevice
@@ -21,6 +22,7 @@ from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 from mesh.testing.venue_sim.wristband_services import CUP_DEPOSIT_MINOR, WristbandServices, cup_return_line
 from reader.tap.events import Amber, AnyNotice, Cancel, Green, NotServed, Red, Screen, Served, TapNotice
 from reader.tap.phases import Unfinished, Writing
+from reader.wristbands.offline_limits import CheckCause, Doubt
 
 PATIENCE_S: Final = 8.0
 """The time after which a guest stops waiting for a result."""
@@ -31,6 +33,15 @@ LAST_ROUND_PAUSE_S: Final = 0.5
 TAP_S: Final = 0.18
 """The approximate duration of a tap."""
 WRITE_POLL_S: Final = 0.003
+_CAUSE_NAMES: Final[Mapping[CheckCause, str]] = {
+    Limit.CEILING: "spending_limit",
+    Limit.TAPS: "tap_limit",
+    Limit.PERIOD: "period_limit",
+    Limit.VELOCITY: "tap_rate_limit",
+    Doubt.BLOCKED: "reported_as_copied",
+    Doubt.OUTDATED: "outdated_record",
+    Doubt.BALANCE: "unconfirmed_balance",
+}
 
 
 class Crowd:
@@ -309,6 +320,7 @@ class Crowd:
 
     def _on_approved(self, visit: CheckoutVisit) -> None:
         attendee = visit.attendee
+        self._count_sale(visit, "paid")
         if visit.device in attendee.unfinished_at:
             attendee.unfinished_at.remove(visit.device)
         self._world.clock.after(0.0, lambda: self._end_visit(visit))
@@ -317,17 +329,20 @@ class Crowd:
         if attendee.is_thief:
             self._world.clock.after(self.rng.uniform(*self._config.clone_pace_s), lambda: self._steal(attendee))
 
+    def _count_sale(self, visit: CheckoutVisit, outcome: str) -> None:
+        if visit.operation is Operation.SALE and not visit.attendee.is_thief:
+            self._world.truth.honest_sales[outcome] += 1
+
     def _void(self, visit: CheckoutVisit) -> None:
         """Void the sale just paid, which takes a second tap."""
         if not visit.attendee.is_busy:
             self.visit(visit.attendee, [visit.device], Operation.VOID, visit.amount_minor)
 
     def _on_declined(self, visit: CheckoutVisit, decline: Red) -> None:
-        attendee = visit.attendee
+        attendee, refusal = visit.attendee, decline.refusal
+        self._count_sale(visit, refusal.reason.value if refusal.cause is None else _CAUSE_NAMES[refusal.cause])
         if not attendee.is_thief:
-            attendee.balance_minor = (
-                0 if decline.refusal.reason.value == "not_enough_balance" else attendee.balance_minor
-            )
+            attendee.balance_minor = 0 if refusal.reason.value == "not_enough_balance" else attendee.balance_minor
         self._world.clock.after(0.0, lambda: self._end_visit(visit))
 
     def _on_notice(self, device: SimDevice, notice: AnyNotice, tap_id: bytes) -> None:
@@ -352,8 +367,7 @@ class Crowd:
             case TapNotice.BALANCE_SYNCED if visit is not None:
                 self._present_later(visit, RETRY_DELAY_S)
             case TapNotice.CHECK_UNANSWERED if visit is not None and visit.tap_id == tap_id:
-                checkout.enter(Cancel())
-                self._end_visit(visit)
+                self._on_check_timeout(visit)
             case TapNotice.CHECK_NEEDED if visit is not None:
                 visit.waits_for_check = True
             case TapNotice.NOTHING_TO_VOID if visit is not None:
@@ -364,6 +378,13 @@ class Crowd:
                     self._end_visit(visit)
             case _:
                 pass
+
+    def _on_check_timeout(self, visit: CheckoutVisit) -> None:
+        if self._config.retries_after_timeout:
+            self._present_later(visit, RETRY_DELAY_S)
+        else:
+            self._count_sale(visit, "check_timed_out")
+            self._cancel(visit)
 
     def _on_retry_prompt(self, device: SimDevice, visit: CheckoutVisit | None, tap_id: bytes) -> None:
         if visit is not None and visit.tap_id == tap_id:

@@ -24,6 +24,8 @@ from mesh.device.writing import deferred_write, heights, write_batches
 from mesh.payments.device.closing import reader_night
 from mesh.payments.device.nonces import LogNonces
 from mesh.payments.running.prover import load_proofs
+from mesh.payments.running.site import Site
+from mesh.payments.running.upstreams import Uplink
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.wristbands.standing import Conflict
 from mesh.payments.views.wristbands.view import InternPool, WristbandsView
@@ -127,6 +129,9 @@ class SimProcess:
         self.clock_offset_ms = 0
         self.is_metered = False
         """The device setting `metered`, under which an uplink omits other zones' sales."""
+        self.uplinks: list[Uplink] = []
+        self.site: Site | None = None
+        """None unless the scenario has heartbeats to follow. The checkout then takes any peer for a path."""
         self.on_remote_batch: Callable[[EntryBatch], None] = lambda batch: None
         """Called for each newly received batch."""
         self.signer = InMemorySigner(enrolled)

@@ -80,6 +80,8 @@ class SimSettlementService:
         """Called when a requested power cut takes effect."""
         self.on_update_signed: Callable[[EntryBatch, SqliteLedger], None] = lambda batch, ledger: None
         """Called with the entries of the service's standings logs, just before the ledger stores them."""
+        self.on_uploaded: Callable[[SqliteLedger], None] = lambda ledger: None
+        """Called after each upload that the ledger has stored."""
         self.identities: set[bytes] = set()
         """The DER certificates under which the service has run."""
         self.starts = 0
@@ -194,6 +196,7 @@ class SimSettlementService:
         for batch, outcome in zip(batches, outcomes, strict=True):
             if outcome.code is settlement_api.BatchStatus.ACCEPTED and outcome.stored:
                 self._record_settled(split_batch(batch.count, batch.blob))
+        self.on_uploaded(ledger)
         self._verify_soon()
         self.publisher.on_ledger_changed()
         accepted = [
@@ -301,7 +304,7 @@ class SimSettlementService:
 
 
 class SimGateway:
-    """Runs the production sender for the lifetime of a gateway process. Implements `LocalLogs`."""
+    """Runs the production sender for the lifetime of a gateway process. Implements `LocalLogs` and `Uplink`."""
 
     def __init__(
         self,
@@ -353,6 +356,10 @@ class SimGateway:
     def _on_notice(self, notice: SenderNotice) -> None:
         if isinstance(notice, UnreachableNotice):
             self._connected_to = None
+
+    @property
+    def reached(self) -> bool:
+        return self.sender.reached
 
     def remaining(self) -> int:
         """Count the entries to upload and to download, and the statements to relay."""

@@ -83,7 +83,7 @@ class StandingsOracle:
     def on_chip_written(self, record: WristbandRecord) -> None:
         self._on_chips[record.card][record] = None
 
-    def _records_of(self, card: bytes) -> list[ChipRecord]:
+    def records_of(self, card: bytes) -> list[ChipRecord]:
         return [ChipRecord(card, record) for record in (None, *self._on_chips.get(card, ()))]
 
     # -- Each update -----------------------------------------------------------------------------------------------
@@ -99,12 +99,12 @@ class StandingsOracle:
 
     def _check_row(self, row: bytes, as_ledger_trusts: Callable[[], WristbandsView]) -> None:
         standing = decode_standing(row[WRISTBAND_ID_BYTES:])
-        for chip in self._records_of(row[:WRISTBAND_ID_BYTES]):
+        for chip in self.records_of(row[:WRISTBAND_ID_BYTES]):
             if presumed_verdict(standing, chip.seq, chip.digest, _NO_TAPS) is None:
                 continue
-            if _is_declined(chip.standing_in(self.logs.cards)):
+            if is_declined(chip.standing_in(self.logs.cards)):
                 self.counts["outdated_records"] += 1
-            elif _is_declined(chip.standing_in(as_ledger_trusts())):
+            elif is_declined(chip.standing_in(as_ledger_trusts())):
                 self.counts["late_corrections"] += 1
             elif _is_on_unlogged_branch(chip, as_ledger_trusts()):
                 self.counts["unlogged_branches"] += 1
@@ -133,10 +133,10 @@ class StandingsOracle:
         """Yield each record on which a bar with only the `updates` disagrees with one that has the ledger's `logs`."""
         for card in cards:
             is_list_full = any(len(one.spent) == STANDING_SPENT_MAX for one in updates.standings.of(card))
-            for chip in self._records_of(card):
+            for chip in self.records_of(card):
                 expected = chip.standing_in(logs)
                 if is_outdated(updates, chip):
-                    if not _is_declined(expected) and not _is_on_unlogged_branch(chip, logs):
+                    if not is_declined(expected) and not _is_on_unlogged_branch(chip, logs):
                         yield f"the updates still call {chip} outdated, but a bar with all logs accepts it"
                 elif expected.status is WristbandStatus.HELD or expected.replaced_by is not None:
                     yield f"the updates accept {chip}, which is blocked or replaced"
@@ -153,7 +153,7 @@ def is_outdated(views: DeviceViews, chip: ChipRecord) -> bool:
     return VenueViews(views, bytes.hex).settlement_status(chip.card, chip.record).presumed_verdict is not None
 
 
-def _is_declined(standing: WristbandStanding) -> bool:
+def is_declined(standing: WristbandStanding) -> bool:
     has_evidence = any((standing.consumed_by, standing.sibling, standing.replaced_by))
     return has_evidence or standing.is_rejected_copy or standing.status is WristbandStatus.HELD
 

@@ -21,6 +21,7 @@ from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Operation, Role
 from mesh.limits import BRANCHES_PER_LOG_MAX
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.running.site import Site
 from mesh.payments.views.wristbands.standing import Conflict
 from mesh.payments.views.wristbands.view import InternPool
 from mesh.replication import overlay_events
@@ -78,11 +79,14 @@ class World:
         """The number of times that each kind of fault, action and adversary took effect."""
         self.network = SimNetwork(self.clock, self.make_rng("network"), scenario.network, scenario.backbone)
         self.uplink_down = False
+        self.is_ledger_off = False
         self._metered_zones = {zone.name for zone in scenario.zones if zone.metered}
         self.is_healed = False
         """True once the safety phase is over and no more faults are injected."""
         self.observers: list[Callable[[str, EntryBatch, bool], None]] = []
         """Callbacks for each newly stored batch, given the device name, the batch and whether it is the author."""
+        self.screen_observers: list[Callable[[SimDevice, Screen], None]] = []
+        """Callbacks for each screen, before the ground truth records it."""
         self.people: ScreenObserver | None = None
         self.phones: list[SimPhone] = []
         self.converged_at: float | None = None
@@ -102,11 +106,7 @@ class World:
         self.office = self._add(OFFICE, scenario.zones[0].name, Role.MANAGER)
         self._add_scenario_devices()
         service = self.authority.device("settlement", Role.SETTLEMENT)
-        swaps = scenario.faults.get(Fault.READER_SWAPPED.value, 0)
-        self._spares = [self.authority.device(f"spare bar {index + 1}", Role.READER) for index in range(swaps)]
-        self._spares += [
-            self.authority.device(f"spare till {index + 1}", Role.READER, Role.TILL) for index in range(swaps)
-        ]
+        self._spares = self._enrol_spares()
         self.settlement = self._start_settlement(service, directory)
         self.clock.after(INTERN_CLEAR_S, self._clear_interned)
         self.adversaries = [
@@ -189,6 +189,11 @@ class World:
         device.card_terminal.failure_rate = self.scenario.people.card_trouble
         return device
 
+    def _enrol_spares(self) -> list[EnrolledDevice]:
+        numbers = range(1, self.scenario.faults.get(Fault.READER_SWAPPED.value, 0) + 1)
+        bars = [self.authority.device(f"spare bar {number}", Role.READER) for number in numbers]
+        return bars + [self.authority.device(f"spare till {number}", Role.READER, Role.TILL) for number in numbers]
+
     def _enrol_adversary(self, kind: str, index: int) -> EnrolledDevice:
         role = Role.GATEWAY if kind == Adversary.WITHHOLDING_GATEWAY.value else Role.READER
         return self.authority.device(f"{kind.replace('_', ' ')} {index + 1}", role)
@@ -212,6 +217,8 @@ class World:
         process.name = device.name
         process.clock_offset_ms = device.clock_offset_ms
         process.is_metered = device.zone in self._metered_zones
+        if self.scenario.outage is not None:
+            process.site = Site(process.certificate, process.node, process.views, process.uplinks)
         return process
 
     def on_booted(self, device: SimDevice) -> None:
@@ -225,6 +232,7 @@ class World:
                 partial(self.has_uplink, device),
                 self.scenario.gateway_poll_s,
             )
+            process.uplinks.append(gateway)
             self.gateways[device.name] = gateway
             self.all_gateways.append(gateway)
         hook = self._boot_hooks.get(device.name)
@@ -233,7 +241,9 @@ class World:
         self.network_changed()
 
     def has_uplink(self, device: SimDevice) -> bool:
-        return not self.uplink_down and device.zone not in self.network.zones_down | self.network.uplinks_down
+        if self.uplink_down or self.is_ledger_off:
+            return False
+        return device.zone not in self.network.zones_down | self.network.uplinks_down
 
     def network_changed(self) -> None:
         """Reset unreachable connections and trigger discovery."""
@@ -249,6 +259,8 @@ class World:
     # -- Recording the ground truth --------------------------------------------------------------------------------
 
     def on_screen(self, device: SimDevice, screen: Screen) -> None:
+        for observer in self.screen_observers:
+            observer(device, screen)
         device.card_terminal.charge_manually(-self.truth.drawers[device.name].on_screen(screen))
         self._record_partial_payments(device, screen)
         match screen:

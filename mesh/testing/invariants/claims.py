@@ -1,0 +1,133 @@
+"""The claims-true invariant: what registers say and take during an outage is compared with the real network.
+
+The truth is the simulator's own: which devices are on, which can reach each other, and whether the ledger answers.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Final
+
+from mesh.core.kinds import Operation
+from mesh.payments.device.connection import Connection
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.formats.offline_limits import Limit
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.limit_oracle import offline_ceiling_minor, offline_taps_max
+from mesh.testing.venue_sim.process import SimProcess
+from mesh.testing.venue_sim.world import World
+from reader.orders.intent import Intent
+from reader.tap.events import Green, Red, Screen
+
+AUDIT_S: Final = 1.0
+NOTICE_S: Final = 45.0
+"""The time in which a device must notice that it has lost or regained the ledger."""
+BLIP_S: Final = 8.0
+"""A device that has lacked the ledger for less than this, in all, within `NOTICE_S` twice over, raises no alarm."""
+
+
+@dataclass(slots=True)
+class _Reach:
+    """What one process could really reach."""
+
+    has_ledger: bool = False
+    has_peers: bool = False
+    changed_at_s: float = math.inf
+    """When either last changed."""
+    lacked_ledger_at_s: deque[float] = field(default_factory=lambda: deque(maxlen=round(BLIP_S / AUDIT_S)))
+    """The latest audits at which it had no path."""
+
+
+class ClaimsProbe:
+    """Records each false claim in the ground truth, and counts the true ones, until the faults are healed."""
+
+    def __init__(self, world: World) -> None:
+        self._world, self._clock = world, world.clock
+        self._reach: dict[SimProcess, _Reach] = {}
+        self._courier_zones = {zone.name for zone in world.scenario.zones if zone.courier_minutes}
+        world.screen_observers.append(self._on_screen)
+        self._clock.after(AUDIT_S, self._audit)
+
+    # -- The connection --------------------------------------------------------------------------------------------
+
+    def _audit(self) -> None:
+        if self._world.is_healed:
+            return
+        for device in self._world.honest:
+            if device.sells and (process := device.process) is not None and process.site is not None:
+                self._observe(device, self._reach.setdefault(process, _Reach()))
+                self._world.truth.false_claims.update(self._check_connection(device, process, process.site.connection))
+        self._clock.after(AUDIT_S, self._audit)
+
+    def _observe(self, device: SimDevice, reach: _Reach) -> None:
+        world = self._world
+        peers = [peer for peer in world.honest if peer is not device and peer.is_up]
+        peers = [peer for peer in peers if world.network.can_reach(device, peer)]
+        has_ledger = any(peer.name in world.gateways and world.has_uplink(peer) for peer in peers)
+        if (has_ledger, bool(peers)) != (reach.has_ledger, reach.has_peers) or reach.changed_at_s == math.inf:
+            reach.has_ledger, reach.has_peers, reach.changed_at_s = has_ledger, bool(peers), self._clock.now
+        if not has_ledger:
+            reach.lacked_ledger_at_s.append(self._clock.now)
+
+    def _expected_connection(self, device: SimDevice, process: SimProcess) -> Connection | None:
+        """Return what the device must say by now, or None while it still has time to notice a change."""
+        reach = self._reach.get(process, _Reach())
+        if self._world.is_healed or self._clock.now < reach.changed_at_s + NOTICE_S:
+            return None
+        if reach.has_ledger:
+            return Connection.ONLINE
+        if not reach.has_peers:
+            return Connection.NO_NETWORK
+        return Connection.COURIER if device.zone in self._courier_zones else Connection.NO_LEDGER
+
+    def _check_connection(self, device: SimDevice, process: SimProcess, claimed: Connection) -> Iterator[str]:
+        expected = self._expected_connection(device, process)
+        if expected is not None:
+            self._world.fired[f"expected_{expected.value}"] += 1
+            if claimed is not expected:
+                yield f"{device.name} said {claimed.value} instead of {expected.value}"
+        lacked_at_s = self._reach[process].lacked_ledger_at_s
+        had_outage = len(lacked_at_s) == lacked_at_s.maxlen and lacked_at_s[0] > self._clock.now - 2 * NOTICE_S
+        if claimed is Connection.NO_LEDGER and not had_outage:
+            yield f"{device.name} raised an alarm, although it lacked the ledger for under {BLIP_S:g} s"
+
+    # -- Top-ups and declines --------------------------------------------------------------------------------------
+
+    def _on_screen(self, device: SimDevice, screen: Screen) -> None:
+        match screen:
+            case Green(intent=intent) if intent.operation is Operation.TOP_UP:
+                self._world.truth.false_claims.update(self._check_top_up(device, intent))
+            case Red(basket=basket, refusal=refusal):
+                if basket is not None and basket.operation is Operation.TOP_UP and refusal.cause is not None:
+                    self._world.fired["top_up_declined"] += 1
+                self._world.truth.false_claims.update(self._check_decline(device, screen))
+            case _:
+                pass
+
+    def _check_top_up(self, till: SimDevice, intent: Intent) -> Iterator[str]:
+        """The guest's older money is spent first, so the limits must admit a sale of one cent more than that."""
+        assert till.process is not None and till.checkout is not None
+        presented = till.checkout.presented
+        is_cut_off = self._expected_connection(till, till.process) in {Connection.NO_LEDGER, Connection.NO_NETWORK}
+        if not is_cut_off or presented is None or presented.record is None or intent.tap_id in self._world.truth.paid:
+            return
+        written, limits = decode_record(intent.written[:RECORD_BYTES]), self._world.scenario.limits
+        older_minor = written.balance - intent.amount_minor - presented.settlement.deducted_minor
+        is_within_ceiling = written.offline_spent + older_minor < offline_ceiling_minor(limits)
+        if not is_within_ceiling or written.seq - written.allowance_seq >= offline_taps_max(limits):
+            yield f"{till.name} took a top-up of {intent.amount_minor} of which nothing could be spent without a ledger"
+
+    def _check_decline(self, bar: SimDevice, decline: Red) -> Iterator[str]:
+        """A sale is said to be above the spending limit only if the chip's counter or the known debits make it so."""
+        assert bar.checkout is not None
+        presented, basket = bar.checkout.presented, decline.basket
+        if decline.refusal.cause is not Limit.CEILING or basket is None or basket.operation is not Operation.SALE:
+            return
+        assert presented is not None and presented.record is not None
+        torn_minor = sum(intent.amount_minor for intent in bar.checkout.machine.torn_intents)
+        spent_minor = max(presented.record.offline_spent, presented.settlement.unsettled_minor + torn_minor)
+        if spent_minor + basket.amount_minor <= offline_ceiling_minor(self._world.scenario.limits):
+            yield f"{bar.name} blamed the spending limit for {basket.amount_minor}, after only {spent_minor} was spent"
