@@ -60,7 +60,7 @@ PEOPLE_MAX: Final = 200_000
 PHONES_MAX: Final = 100
 SCENARIO_NAME_CHARS_MAX: Final = 32
 PROBABILITY_FIELDS: Final = (
-    *("moves", "walks_away", "holds_again", "cancels", "returns_cups"),
+    *("moves", "walks_away", "holds_again", "cancels", "returns_cups", "tops_up_early"),
     *("other_ways", "gives_up", "returns", "card_trouble", "loses_power"),
 )
 """Fields of :class:`PeopleConfig` that must lie between 0 and 1."""
@@ -248,6 +248,8 @@ class PeopleConfig:
     """The time between two purchases of a thief."""
     returns_cups: float = 0.0
     """Probability that a guest with a balance returns cups at a bar instead of buying."""
+    tops_up_early: float = 0.0
+    """Probability that a guest tops up although the balance would pay for the order."""
     retries_after_timeout: bool = False
     """If True, a guest taps again after an online check has timed out. Otherwise staff cancels the order."""
 

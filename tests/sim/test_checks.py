@@ -331,6 +331,15 @@ def path_was_not_used(world):
     world.truth.unreached.append(f"{seller(world).name} can reach office, but lacks entries that it has")
 
 
+def till_claimed_to_be_online(world: World) -> None:
+    """tests/sim/test_no_ledger.py makes a till take a peer for the ledger."""
+    world.truth.false_claims.add("a till said online instead of no_ledger")
+
+
+def ledger_approved_an_outdated_record(world: World) -> None:
+    world.truth.outdated_grants.append("the ledger approved a record, which its own logs outdate")
+
+
 def device_lost_its_updates(world: World) -> None:
     views = world.office.process.views
     views.standings = StandingsView(views.trust)
@@ -376,6 +385,8 @@ BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
     (path_was_not_used, {Invariant.REACHABILITY}),
     (new_sale_was_never_acknowledged, {Invariant.LIVENESS}),
     (night_was_reported_complete_too_early, {Invariant.NIGHT_COMPLETE}),
+    (till_claimed_to_be_online, {Invariant.CLAIMS_TRUE}),
+    (ledger_approved_an_outdated_record, {Invariant.GRANTS_CURRENT}),
     (device_lost_its_updates, {Invariant.UPDATES_AGREE}),
 ]
 

@@ -21,6 +21,7 @@ from mesh.testing.scenario import (
     Fault,
     LinkQuality,
     OperatorAction,
+    OutageConfig,
     PeopleConfig,
     PhonesConfig,
     Scenario,
@@ -120,6 +121,8 @@ def test_file_and_packaged_name_are_the_same_scenario(tmp_path: Path) -> None:
         (SMALL.replace('"small"', '"small"\nduration_s = 0'), "duration_s and settle_s must be positive"),
         (SMALL.replace('"small"', '"small"\npeople = 5'), "people must be a table: [people]"),
         (SMALL.replace('"small"', '"small"\ngateway_poll_s = 0'), "gateway_poll_s must be positive"),
+        (f"{SMALL}\n[outage]\nabsent = 2", "outage.absent must be between 0 and 1"),
+        (f"{SMALL}\n[outage]", "outage needs a gateway"),
     ],
 )
 def test_invalid_scenario_is_explained(text: str, message: str) -> None:
@@ -164,11 +167,8 @@ def test_every_packaged_scenario_is_on_the_page(name: str) -> None:
 
 
 def test_every_key_of_a_scenario_is_on_the_page() -> None:
-    keys = {
-        field.name
-        for table in (Scenario, ZoneConfig, CourierConfig, PhonesConfig, PeopleConfig, LinkQuality, DiskConfig)
-        for field in fields(table)
-    }
+    tables = (Scenario, ZoneConfig, CourierConfig, PhonesConfig, PeopleConfig, LinkQuality, DiskConfig, OutageConfig)
+    keys = {field.name for table in tables for field in fields(table)}
     assert len(keys) > 30
     assert {key for key in keys if f"`{key}`" not in PAGE} == set()
 

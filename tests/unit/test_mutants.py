@@ -19,7 +19,7 @@ MUTANTS_MIN = 20
 
 def test_there_are_enough_of_them_and_each_has_its_own_number() -> None:
     assert len(PATHS) >= MUTANTS_MIN
-    assert len({path.name[:3] for path in PATHS}) == len(PATHS)
+    assert len({path.name.partition("-")[0] for path in PATHS}) == len(PATHS)
 
 
 @pytest.mark.parametrize("path", PATHS, ids=lambda path: path.stem)

@@ -23,6 +23,13 @@ _BARS_SHOWN: Final = 5
 _NO_STOPPED_READERS: Final[StatusDocument] = {"named": [], "unfinished": 0}
 _NO_BARS: Final[StatusDocument] = {"bars": 0, "named": [], "run_twice": []}
 """Defaults for fields that an older running program does not report."""
+_CONNECTIONS: Final = {
+    "online": "Connected to the ledger",
+    "connecting": "Looking for a path to the ledger",
+    "no_ledger": "NO LEDGER: only other devices are reached, so the offline limits do not renew",
+    "courier": "Not connected to the ledger: couriers serve this zone",
+}
+"""The lack of any network is reported in place of the peers."""
 _RECORD_NAMES: Final = {
     "issue": "first top-up",
     "top_up": "top-up",
@@ -83,6 +90,8 @@ def _mesh(status: StatusDocument) -> Iterator[str]:
     if status["running"]:
         if status.get("relayed"):
             yield "Connected to the ledger through a phone's mobile data"
+        elif connection := _CONNECTIONS.get(status.get("connection", "")):
+            yield connection
         if status["peers"] or not status.get("relayed"):
             yield from _peers(status["peers"], status.get("upstreams") or ())
         if catch_up := status.get("catch_up"):

@@ -152,7 +152,8 @@ class Crowd:
         if self.services.maybe_return_cups(attendee, self._sellers.get(attendee.zone, ())):
             return
         price = rng.randint(*config.price_cents)
-        if attendee.balance_minor >= price or attendee.is_thief:
+        tops_up_early = config.tops_up_early > 0 and rng.random() < config.tops_up_early
+        if (attendee.balance_minor >= price and not tops_up_early) or attendee.is_thief:
             self.visit(attendee, self._sellers.get(attendee.zone, ()), Operation.SALE, price)
         else:
             amount = rng.randint(*config.top_up_cents) // 100 * 100

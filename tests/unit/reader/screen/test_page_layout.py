@@ -150,6 +150,24 @@ def test_key_shows_the_stock_and_still_sells_at_zero(browser):
 
 
 @pytest.mark.full
+@pytest.mark.parametrize(
+    ("has_network", "lacks_ledger", "shown"),
+    [(True, False, []), (True, True, ["No ledger"]), (False, False, ["Offline"])],
+)
+def test_status_line_tells_no_ledger_from_no_network(browser, has_network, lacks_ledger, shown):
+    about = RegisterInfo("Forest bar", 22 * 60 + 47, has_network, 41250, "Anna", False, SELLS, WAYS[:2])
+    found = []
+    with still_page(browser, about=replace(about, lacks_ledger=lacks_ledger)) as still:
+        for width, height in SIZES:
+            still.page.resize(width, height)
+            still.says(PANELS[0])
+            visible = "[...document.querySelectorAll('.alone')].filter((label) => label.offsetWidth)"
+            assert still.page.run(f"{visible}.map((label) => label.textContent)") == shown
+            found += [f"{width}x{height}, {problem}" for problem in wrong(still.page)]
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.full
 def test_courier_deadline_is_shown_during_a_sale(browser):
     about = RegisterInfo("Forest bar", 22 * 60 + 47, False, 41250, "", False, SELLS, WAYS[:2], courier_by="05:54")
     found = []
