@@ -150,6 +150,8 @@ class Kind(IntEnum):
     """The settlement service's update of the wristbands whose standing has changed; control lane."""
     KEPT_TOP_UP = 79
     """Staff have kept the guest's payment for a torn top-up; money lane."""
+    METERED = 80
+    """The process that writes this log does not download other sites' sales; telemetry lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

@@ -62,7 +62,13 @@ def diagnostics(report: NightReport, zones: Sequence[Zone]) -> Content:
 
 
 def headline(report: NightReport) -> str:
-    return f"Last known: {report.verdict}" if report.observer.is_stale else report.verdict
+    is_outdated = report.observer.is_stale and not _is_only_metered(report)
+    return f"Last known: {report.verdict}" if is_outdated else report.verdict
+
+
+def _is_only_metered(report: NightReport) -> bool:
+    """Return True if the report is current for the observer's own site."""
+    return STALE_CODES.intersection(problem.code for problem in report.problems) == {"observer_metered"}
 
 
 def choose_light(report: NightReport, pending: Sequence[Problem]) -> str:
@@ -143,6 +149,8 @@ def money(report: NightReport, amounts: PartialAmounts) -> sections.Section:
 
 def _sources(report: NightReport) -> str:
     """Give the total of the places, and the amounts that it came from."""
+    if report.lacks_other_sites:
+        return "A metered site cannot reconcile the event's money."
     (label, top_ups_minor), *others = report.money_sources().items()
     total_minor = sum(report.money_places().values())
     text = f"Total {amount(report, total_minor)} = {amount(report, top_ups_minor)} {label}"

@@ -212,6 +212,8 @@ def gateways(report: NightReport) -> Markup:
 
 def _gateway_state(report: NightReport, gateway: Gateway) -> Content:
     heard_ms, down_ms = gateway.presence.heard_ms, gateway.uplink_down_since_ms
+    if gateway.presence.is_unknown:
+        return "Unknown"
     if not gateway.presence.is_active and gateway.presence.awaits_courier:
         return _courier_state(report, gateway.presence)
     if not gateway.presence.is_active:

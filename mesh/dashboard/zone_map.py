@@ -192,6 +192,8 @@ def _box(report: NightReport, box: _Box) -> Markup:
 
 
 def _zone_state(zone: Zone, lag_entries: int | None) -> str:
+    if zone.is_unknown:
+        return "Unknown here"
     if zone.is_cut_off:
         return "No connection"
     if not lag_entries and any(device.has_unknown_payments for device in zone.devices):
@@ -253,12 +255,12 @@ def _zone_links(links: Sequence[Link], boxes: Sequence[_Box]) -> Iterator[Markup
 def _ledger(boxes: Sequence[_Box]) -> Iterator[Markup]:
     """Draw the ledger, and an uplink from each zone that has a gateway."""
     middle, uplinks = _WIDTH / 2, []
-    for box in (box for box in boxes if box.zone.gateways):
+    for box in (box for box in boxes if any(not gateway.presence.is_unknown for gateway in box.zone.gateways)):
         is_up = any(gateway.is_forwarding for gateway in box.zone.gateways)
         x, y, lane = box.port[0], box.y + 16, middle + (box.port[0] - middle) / 4
         uplinks.append(is_up)
         yield tag("path.uplink" if is_up else "path.uplink.down", d=f"M{x} {y}Q{lane} {y} {lane} {y - 14}V26")
-    gateways = [gateway for box in boxes for gateway in box.zone.gateways]
+    gateways = [gateway for box in boxes for gateway in box.zone.gateways if not gateway.presence.is_unknown]
     is_down = bool(gateways) and all(one.presence.is_active and one.uplink_up is False for one in gateways)
     text = "Ledger" if any(uplinks) else "Ledger: no connection" if is_down else "Ledger: state unknown"
     shape = tag("rect", x=middle - 80, y=2, width=160, height=24, rx=2)

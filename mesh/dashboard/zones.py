@@ -38,8 +38,13 @@ class Zone:
         return [device.presence for device in self.devices] + [gateway.presence for gateway in self.gateways]
 
     @property
+    def is_unknown(self) -> bool:
+        """True if all its devices are outside the observer's metered site."""
+        return bool(self.presences) and all(presence.is_unknown for presence in self.presences)
+
+    @property
     def is_cut_off(self) -> bool:
-        return not any(presence.is_connected for presence in self.presences)
+        return not self.is_unknown and not any(presence.is_connected for presence in self.presences)
 
 
 def group_by_zone(report: NightReport) -> list[Zone]:
@@ -68,6 +73,8 @@ def lamp(device: SellingDevice) -> str:
 
 
 def presence_lamp(presence: Presence) -> str:
+    if presence.is_unknown:
+        return DeviceState.UNKNOWN
     return "active" if presence.is_active else BY_COURIER if presence.awaits_courier else "silent"
 
 

@@ -82,6 +82,7 @@ from mesh.payments.entries.manager_adjustment import (
     Reason,
     decode_manager_adjustment,
 )
+from mesh.payments.entries.metered import METERED_BODY, decode_metered
 from mesh.payments.entries.night_mark import (
     NightEvent,
     NightMark,
@@ -562,6 +563,7 @@ PLAIN: Final = {
         (Delivery({("Bar A", 1): 24, ("Bar A", 300): 1, ("K\u00e4sebar", 1): -24}, 2).encode(),),
         bytes_max=512,
     ),
+    "metered": Target(decode_metered, (METERED_BODY,), bytes_max=64),
     "allowance notice": Target(decode_allowance_notice, (NOTICE_BODY,), bytes_max=64),
     "rules": Target(lambda data: encode_rules(decode_rules(data)), (encode_rules(RULES_LATEST),), bytes_max=64),
     "card record": Target(lambda data: decode_record(data).encode(), (WORLD.band.sealed[:RECORD_BYTES],), bytes_max=64),

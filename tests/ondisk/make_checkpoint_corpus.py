@@ -28,8 +28,10 @@ from mesh.payments.entries.confirmation import encode_confirmation
 from mesh.payments.entries.device_return import DeviceReturn
 from mesh.payments.entries.end import UnfinishedTap
 from mesh.payments.entries.giveaway import Giveaway, GiveawayReason
+from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.kept_top_up import KeptTopUp
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Purchase, Reason
+from mesh.payments.entries.metered import METERED_BODY
 from mesh.payments.entries.night_mark import FirstNight
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.reissue_override import ReissueOverride
@@ -337,6 +339,13 @@ def allowance_notices():
     return [as_history(VENUE, [LogWriter(TILL), till])]
 
 
+def metered_processes():
+    bar = LogWriter(BARS[0], Lane.TELEMETRY)
+    bar.append(Kind.METERED, METERED_BODY)
+    bar.append(Kind.HEARTBEAT, Heartbeat(40, "forest").encode())
+    return [as_history(VENUE, [LogWriter(TILL), bar])]
+
+
 def expiries():
     scene = clone_case.ClonedWristband()
     for number, amount_minor in enumerate((-500, -200), 1):
@@ -374,6 +383,7 @@ SOURCES = (
     expiries,
     standings,
     kept_top_ups,
+    metered_processes,
 )
 
 if __name__ == "__main__":

@@ -106,7 +106,9 @@ def missing_lines(report: NightReport) -> Iterator[str]:
     yield from (problem.text for problem in blocking)
     explained = {problem.subject for problem in blocking}
     for device in report.devices:
-        if not device.is_complete and device.name not in explained:
+        if device.presence.is_unknown:
+            yield f"The state of {device.name} is unknown at this metered site."
+        elif not device.is_complete and device.name not in explained:
             yield f"{device.name} has not closed."
 
 

@@ -36,6 +36,7 @@ from mesh.payments.entries.kept_top_up import KEPT_TOP_UP
 from mesh.payments.entries.latency import LATENCY
 from mesh.payments.entries.manager import BUNDLE_KEY, CARD_KEY, CHIP_KEY, DEVICE, VENUE_CHANGE
 from mesh.payments.entries.manager_adjustment import MANAGER_ADJUSTMENT, MANAGER_REFUND
+from mesh.payments.entries.metered import METERED
 from mesh.payments.entries.night import CLOSE, NIGHT_END, WRITE_OFF
 from mesh.payments.entries.night_mark import FIRST_NIGHT, NIGHT_MARK, SIGN_OFF
 from mesh.payments.entries.reasons import describe_reason
@@ -79,7 +80,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, CARD_REFUND, REISSUE_OVERRIDE, PRINT),
     *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL, PAYOUT_CORRECTION),
     *(TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT, TICKET_ACK),
-    *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS),
+    *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS, METERED),
     *(BACKEND_PROGRESS, BACKEND_REQUEST),
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}

@@ -56,7 +56,7 @@ def night_lines(report: NightReport) -> Iterator[str]:
     wording = Wording(Currency(report.currency, report.exponent), report.unix_ms)
     states = Counter(STATE_LABELS[bar.shown_state] for bar in report.devices)
     amounts = PartialAmounts(report, wording.money)
-    money_sections = _event_money if report.scope is ScopeKind.EVENT else _night_money
+    money_sections = _event_money if report.scope is ScopeKind.EVENT and not report.lacks_other_sites else _takings
     sections = {
         "Problems, worst first": _problem_lines(report),
         STOPS_TITLE: _stop_table(report, wording),
@@ -117,7 +117,8 @@ def _heading_lines(report: NightReport, wording: Wording) -> Iterator[str]:
     yield f"COMPLETE: {report.verdict}" if report.is_complete else f"NOT COMPLETE: {report.verdict}"
     yield f"{report.venue}, night {report.night}. Source: {source}. Last update from other devices: {update}."
     for night in report.earlier_nights:
-        yield f"Night {night.night} is {'complete' if night.is_complete else 'incomplete'}."
+        incomplete = "not known to be complete" if report.lacks_other_sites else "incomplete"
+        yield f"Night {night.night} is {'complete' if night.is_complete else incomplete}."
 
 
 def _problem_lines(report: NightReport) -> Iterator[str]:
@@ -142,8 +143,11 @@ def _event_money(report: NightReport, amounts: PartialAmounts, wording: Wording)
     }
 
 
-def _night_money(report: NightReport, amounts: PartialAmounts, wording: Wording) -> dict[str, Iterable[str]]:
+def _takings(report: NightReport, amounts: PartialAmounts, wording: Wording) -> dict[str, Iterable[str]]:
+    """Return the sections for one night, or for a metered site, which cannot reconcile the event's money."""
     title = "after the end of the event" if report.scope is ScopeKind.CORRECTIONS else f"in night {report.night}"
+    if report.scope is ScopeKind.EVENT:
+        title = "in the whole event"
     money, totals = report.money, report.totals
     top_ups = format_table([("Top-ups less payouts", amounts.total_of_tills(money.top_ups_minor))], "<>")
     suspense_minor = totals.suspense_minor + totals.untrusted_top_ups_minor
@@ -155,7 +159,7 @@ def _night_money(report: NightReport, amounts: PartialAmounts, wording: Wording)
             {CREDITS_TITLE: report.credits_minor} if report.credits_minor else {}, wording
         ),
         f"Top-ups {title}": [*top_ups, *_unsettled_top_ups(report, wording)],
-        "Whole event so far": _amount_lines(event, wording),
+        "Whole event so far": () if report.lacks_other_sites else _amount_lines(event, wording),
     }
 
 
@@ -207,6 +211,8 @@ def _bar_cells(bar: SellingDevice, wording: Wording) -> tuple[str, ...]:
 
 
 def _presence_text(presence: Presence, wording: Wording) -> str:
+    if presence.is_unknown:
+        return "Unknown"
     if presence.is_active:
         return "Active"
     if presence.awaits_courier:

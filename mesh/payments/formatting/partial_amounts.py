@@ -33,6 +33,7 @@ class PartialAmounts:
 
     def __init__(self, report: NightReport, money: Callable[[int], str], unknown: str = "unknown") -> None:
         self._money, self._unknown = money, unknown
+        self._lacks_other_sites = report.lacks_other_sites
         self._lacks_tills = bool(only_tills(find_unheard(report)))
         self.bars = {bar.serial for bar in find_unheard(report)}
         """The serials of the bars whose payments are not all known."""
@@ -42,12 +43,17 @@ class PartialAmounts:
 
     def of_place(self, place: str, known_minor: int) -> str:
         """Format an item of :meth:`NightReport.money_places`."""
+        if self._lacks_other_sites:
+            # Guests top up and spend everywhere, so no part of their balances is known.
+            return self._unknown if place == "on wristbands" else self._partial(known_minor)
         if place == "on wristbands":
             return self.total(known_minor)
         return self._partial(known_minor) if self.bars and place in _PLACES_OUT_OF_SIGHT else self._money(known_minor)
 
     def total(self, known_minor: int) -> str:
         """Format a total that is shown with the caveat."""
+        if self._lacks_other_sites:
+            return self._partial(known_minor)
         return self._unknown if self.bars and not known_minor else self._money(known_minor)
 
     def total_of_tills(self, known_minor: int) -> str:
@@ -55,6 +61,8 @@ class PartialAmounts:
         return self.total(known_minor) if self._lacks_tills else self._money(known_minor)
 
     def caveat(self) -> str:
+        if self._lacks_other_sites:
+            return "Payments at other sites are unknown here."
         return f"Payments may be missing from {format_count(len(self.bars), 'register')}." if self.bars else ""
 
     def _partial(self, known_minor: int) -> str:

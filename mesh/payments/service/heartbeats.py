@@ -16,6 +16,7 @@ from mesh.payments.entries.clocks import ClockOffset, encode_clocks
 from mesh.payments.entries.fields import UINT32_MAX
 from mesh.payments.entries.health import Fault, FaultCode
 from mesh.payments.entries.heartbeat import RELAY_MARKER, ContactType, Heartbeat, PeerLink, UplinkState
+from mesh.payments.entries.metered import METERED_BODY
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.device import Device
 from mesh.shell.storage.own_logs import LogWriter
@@ -33,6 +34,7 @@ class HeartbeatWriter:
 
     def __init__(self, device: Device, *, is_metered: bool = False) -> None:
         self._device = device
+        self._is_metered = is_metered
         self._schedule = HeartbeatSchedule(device.usage(Lane.TELEMETRY), trio.current_time(), is_metered=is_metered)
         self._previous: Heartbeat | None = None
         self._previous_clocks: tuple[ClockOffset, ...] = ()
@@ -127,6 +129,8 @@ class HeartbeatWriter:
     async def _write(self, heartbeat: Heartbeat) -> None:
         clocks, started_s = self._clocks(), trio.current_time()
         entries = [(Kind.CLOCKS, encode_clocks(clocks))] if has_moved((), clocks) else []
+        if self._is_metered and self._previous is None:
+            entries.insert(0, (Kind.METERED, METERED_BODY))
         if await append_telemetry(self._device, *entries, (Kind.HEARTBEAT, heartbeat.encode())):
             self._previous, self._previous_clocks = heartbeat, clocks
             self._slow_writes = self._slow_writes + 1 if trio.current_time() - started_s > SLOW_WRITE_S else 0

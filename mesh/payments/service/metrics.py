@@ -36,14 +36,15 @@ UNREPLICATED_AGE: Final = Metric(
 REVOKED: Final = "this device was revoked"
 
 
-def monitor_device(monitor: Monitor, device: Device, *, has_network: bool) -> None:
+def monitor_device(monitor: Monitor, device: Device, *, has_network: bool, is_metered: bool = False) -> None:
     """Register the collectors and the readiness check of an open device. Being offline does not affect readiness."""
+    status = StatusReporter(device, is_metered=is_metered)
     monitor.yield_to_tap = device.precedence.yield_to_tap
     monitor.add_check(partial(_obstacle, device))
     monitor.add_collector("device", partial(_collect_device, device))
-    monitor.add_collector("unreplicated", partial(_collect_unreplicated, device, StatusReporter(device)))
+    monitor.add_collector("unreplicated", partial(_collect_unreplicated, device, status))
     if has_network:
-        monitor.add_collector("replication", partial(_collect_replication, device))
+        monitor.add_collector("replication", partial(_collect_replication, device, status))
 
 
 def warning_samples(alerts: Iterable[Alert]) -> list[Sample]:
@@ -74,11 +75,11 @@ async def _collect_unreplicated(device: Device, status: StatusReporter) -> list[
     return [UNREPLICATED.sample(at_risk.entries), UNREPLICATED_AGE.sample(age_ms / 1000)]
 
 
-async def _collect_replication(device: Device) -> list[Sample]:
+async def _collect_replication(device: Device, status: StatusReporter) -> list[Sample]:
     await device.precedence.yield_to_tap()
     node = device.node.status(trio.current_time())
     return [
         PEERS.sample(len(node.peers)),
-        REPLICATION_LAG.sample(sum(log.entries for log in node.missing), "inbound"),
+        REPLICATION_LAG.sample(sum(log.entries for log in status.missing_logs(node)), "inbound"),
         REPLICATION_LAG.sample(max((peer.they_lack.entries for peer in node.peers), default=0), "outbound"),
     ]

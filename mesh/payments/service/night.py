@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from mesh.core.kinds import Role
 from mesh.payments.entries.health import disk_faults
+from mesh.payments.service.settings import is_set_metered
 from mesh.payments.service.status_socket import live_status
 from mesh.payments.storage.stored_state import StoredState, open_stored_state, read_surviving_state
 from mesh.payments.storage.stores import DAMAGE_ADVICE
@@ -91,4 +92,6 @@ def _reporter(directory: Path, holdings: StoredHoldings, now_ms: int, live: dict
     holdings.views.cards.reset_account_cache(_REPORT_ACCOUNTS_MAX)
     # A running program measures the space that it may use itself.
     disk = None if live is not None and "faults" in live else disk_faults(SYSTEM_RUNTIME.free_bytes(directory))
-    return NightReporter(holdings, now_ms, live, LocalState(holdings.quotas.all(), str(directory.absolute()), disk))
+    is_metered = live is None and is_set_metered(directory)
+    local = LocalState(holdings.quotas.all(), str(directory.absolute()), disk, is_metered)
+    return NightReporter(holdings, now_ms, live, local)

@@ -326,9 +326,9 @@ async def _run(
             nursery.start_soon(_serve_requests, device, output)
             if options.network:
                 await nursery.start(network.run)
-            await nursery.start(_run_status_server, device, output)
+            await nursery.start(_run_status_server, device, options, output)
             program = Program(device, network, output, options, typed, monitor)
-            monitor_device(monitor, device, has_network=options.network)
+            monitor_device(monitor, device, has_network=options.network, is_metered=options.metered)
             if options.phones is not None:
                 nursery.start_soon(load_service("phones"), program, options.phones)
             start_forwarding(program, nursery)
@@ -393,10 +393,12 @@ async def _serve_requests(device: Device, output: Output) -> None:
     await serve_spool(device, handlers)
 
 
-async def _run_status_server(device: Device, output: Output, *, task_status: trio.TaskStatus[None]) -> None:
+async def _run_status_server(
+    device: Device, options: ProgramOptions, output: Output, *, task_status: trio.TaskStatus[None]
+) -> None:
     """Serve `tapmesh status`. Failure to create the socket is not fatal."""
     try:
-        async with serve_status(device.identity.directory, StatusReporter(device).report):
+        async with serve_status(device.identity.directory, StatusReporter(device, is_metered=options.metered).report):
             task_status.started()
             await trio.sleep_forever()
     except StatusSocketError as error:

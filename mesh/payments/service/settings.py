@@ -180,6 +180,14 @@ def read_settings(directory: Path) -> DeviceSettings:
     return DeviceSettings(values, sources)
 
 
+def is_set_metered(directory: Path) -> bool:
+    """Return the setting `metered` of a stopped device. Bad settings must not keep anybody from inspecting it."""
+    try:
+        return read_settings(directory).is_on("metered")
+    except (BadSettings, OSError):
+        return False
+
+
 def write_initial_settings(directory: Path, zone: str) -> None:
     """Create the settings file of a newly joined device, unless it exists."""
     quoted = json.dumps(zone, ensure_ascii=False)  # TOML does not allow JSON's surrogate-pair escapes.

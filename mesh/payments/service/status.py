@@ -6,7 +6,7 @@ fields; those that need a running program are null in the latter.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -25,11 +25,14 @@ from mesh.payments.running.alerts import quota_alerts, revocation_alerts
 from mesh.payments.running.device import Device
 from mesh.payments.service.catch_up import backlog_alert, backlog_fields
 from mesh.payments.service.notice_text import author_name, roles
+from mesh.payments.service.settings import is_set_metered
 from mesh.payments.storage.stored_state import StoredState, read_surviving_state
 from mesh.payments.storage.stores import DAMAGE_ADVICE
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 from mesh.payments.views.night.liveness import Liveness
+from mesh.payments.views.night.metered_site import Viewpoint, find_unknown_devices, find_unknown_registers
+from mesh.payments.views.night.presence import reports_metered
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.frontier import Segment
@@ -61,8 +64,9 @@ class _CachedTotals:
 class StatusReporter:
     """Status source for an open device. Totals are cached, so polling does not reread a long offline backlog."""
 
-    def __init__(self, device: Device) -> None:
+    def __init__(self, device: Device, *, is_metered: bool = False) -> None:
         self._device = device
+        self._is_metered = is_metered
         self._cache: dict[bytes, _CachedTotals] = {}
 
     async def report(self) -> dict[str, Json]:
@@ -71,8 +75,12 @@ class StatusReporter:
         await device.replica.flushed()  # Other commands read the file, and must find what this status counts.
         own = await self._own(node.own_logs)
         ledger, ledger_alerts = (None, []) if device.settlement is None else await device.settlement()
+        uplink: dict[str, Json] = {"upstreams": await self._upstreams(), "metered": self._is_metered}
         await device.precedence.yield_to_tap()
-        open_bars = _open_bars(device.views, device.certificate.serial, node.peers, device.surroundings.unix_ms())
+        unix_ms = device.surroundings.unix_ms()
+        liveness, unknown = self._observe(node, unix_ms, is_metered=reports_metered(uplink))
+        linked = {peer.peer.serial for peer in node.peers}
+        open_bars = _open_bars(device.views, device.certificate.serial, liveness, linked, unknown, unix_ms)
         now_s, fiscal = trio.current_time(), device.fiscal()
         backlog, alerts = device.node.backlog(now_s), current_alerts(device)
         return {
@@ -86,16 +94,16 @@ class StatusReporter:
             },
             "peers": [_peer(peer, now_s) for peer in sorted(node.peers, key=lambda peer: peer.peer.name)],
             "coming": {"entries": node.coming.entries, "bytes": node.coming.bytes},
-            "missing": self._missing(node),
+            "missing": self._missing(node, self._without_skipped(node.missing, unknown)),
             "catch_up": None if backlog is None else backlog_fields(backlog),
             "unverified_entries": device.verifier.pending,
             "stopped": _stopped_readers(device.views),
             "beyond_caps": _beyond_caps(device.views),
             "open": open_bars,
             "carried": _courier_loads(device.views),
-            "upstreams": await self._upstreams(),
             "connection": device.site.connection.value,
             "relayed": device.site.depends_on_phone(now_s),
+            **uplink,
             "own": own,
             "warnings": alerts_json([*alerts, *ledger_alerts]),
             "faults": [
@@ -107,6 +115,28 @@ class StatusReporter:
             **({} if ledger is None else {"settlement": ledger}),
             **night_fields(device.night),
         }
+
+    def missing_logs(self, node: NodeStatus) -> list[IncompleteLog]:
+        """Return the incomplete logs that the status lists as missing."""
+        if all(log.offered_by for log in node.missing):
+            return list(node.missing)
+        _, unknown = self._observe(node, self._device.surroundings.unix_ms(), is_metered=self._is_metered)
+        return self._without_skipped(node.missing, unknown)
+
+    def _observe(self, node: NodeStatus, now_ms: int, *, is_metered: bool) -> tuple[Liveness, frozenset[int]]:
+        """Return the signs of life of the other devices, and the serials of the unknown ones."""
+        device, views = self._device, self._device.views
+        zones = {peer.peer.serial: peer.zone for peer in node.peers}
+        linked = set(zones)
+        zones[device.certificate.serial] = device.node.zone
+        liveness = Liveness(views, device.certificate.serial, now_ms, linked, views.open_bars.stamps())
+        viewpoint = Viewpoint(device.certificate, is_metered, linked, zones, views.receipts.safe_seq)
+        return liveness, find_unknown_devices(views, liveness, viewpoint)
+
+    def _without_skipped(self, logs: Iterable[IncompleteLog], unknown: Collection[int]) -> list[IncompleteLog]:
+        """A phone brings a metered site single entries of other sites' logs, which leaves gaps on purpose."""
+        stored = self._device.node.frontier.logs
+        return [log for log in logs if log.offered_by or stored[log.log_id].genesis.certificate.serial not in unknown]
 
     async def _upstreams(self) -> list[Json]:
         found = () if self._device.upstreams is None else await self._device.upstreams()
@@ -150,12 +180,12 @@ class StatusReporter:
             cached.last_seq = last
         return cached.totals
 
-    def _missing(self, node: NodeStatus) -> dict[str, Json]:
+    def _missing(self, node: NodeStatus, logs: Collection[IncompleteLog]) -> dict[str, Json]:
         names = {peer.link: peer.peer.name for peer in node.peers}
-        largest_first = sorted(node.missing, key=lambda log: -log.entries)[:STATUS_MISSING_LOGS_MAX]
+        largest_first = sorted(logs, key=lambda log: -log.entries)[:STATUS_MISSING_LOGS_MAX]
         return {
-            "logs": len(node.missing),
-            "entries": sum(log.entries for log in node.missing),
+            "logs": len(logs),
+            "entries": sum(log.entries for log in logs),
             "named": [self._missing_log(log, names) for log in largest_first],
         }
 
@@ -187,7 +217,7 @@ def current_alerts(device: Device) -> list[Alert]:
 
 def status_without_mesh(identity: Identity, now_ms: int) -> dict[str, Json]:
     """Return the status of a running program that takes no part in the mesh: the usual fields, all empty."""
-    views = DeviceViews(identity.root)
+    views, own = DeviceViews(identity.root), identity.certificate.serial
     return {
         **_header(identity.root, identity.certificate, now_ms, running=True),
         "zone": None,
@@ -198,7 +228,7 @@ def status_without_mesh(identity: Identity, now_ms: int) -> dict[str, Json]:
         "catch_up": None,
         "unverified_entries": 0,
         "stopped": _stopped_readers(views),
-        "open": _open_bars(views, identity.certificate.serial, (), now_ms),
+        "open": _open_bars(views, own, Liveness(views, own, now_ms, (), ()), (), (), now_ms),
         "own": _own_fields(MoneyAtRisk(), None, now_ms, []),
     }
 
@@ -331,20 +361,20 @@ def _courier_loads(views: DeviceViews) -> list[Json]:
     ]
 
 
-def _open_bars(views: DeviceViews, own: int, peers: Iterable[PeerProgress] | None, now_ms: int) -> dict[str, Json]:
+def _open_bars(
+    views: DeviceViews, own: int, liveness: Liveness, linked: Collection[int], unknown: Collection[int], now_ms: int
+) -> dict[str, Json]:
     """Describe other selling devices that have not closed, and may therefore have unreplicated sales."""
     ended = {reader.device.serial for reader in views.ends.ended(views.trust.counts)}
-    linked = None if peers is None else {peer.peer.serial for peer in peers}
     bars = views.open_bars.open_bars(views.devices.all(), ended | set(views.trust.revocations.serials()))
-    stamps = [(bar.device.serial, bar.heard_ms) for bar in bars if bar.heard_ms is not None]
-    liveness = Liveness(views, own, now_ms, linked, stamps)
-    others = [(bar.device, liveness.of(bar.device.serial)) for bar in bars if bar.device.serial != own]
+    judged = (bar.device for bar in bars if bar.device.serial != own and bar.device.serial not in unknown)
+    others = [(device, liveness.of(device.serial)) for device in judged]
     others.sort(key=lambda bar: (bar[1].is_active, bar[1].heard_ms or 0, bar[0].name))
     named: list[Json] = [
         {
             "device": device.name,
             "serial": f"{device.serial:x}",
-            "linked": device.serial in (linked or ()),
+            "linked": device.serial in linked,
             "active": evidence.is_active,
             "heard_ms": evidence.heard_ms,
             "silent_s": None if evidence.heard_ms is None else max(0, now_ms - evidence.heard_ms) // 1000,
@@ -355,6 +385,7 @@ def _open_bars(views: DeviceViews, own: int, peers: Iterable[PeerProgress] | Non
     return {
         "bars": len(others),
         "named": named,
+        "unknown": len(find_unknown_registers(views, unknown)),
         "run_twice": [bar.device.name for bar in bars if bar.runs_twice],
         "older": [device.name for device in older],
     }
@@ -390,6 +421,9 @@ def _stored_status(state: StoredState, now_ms: int) -> dict[str, Json]:
     alerts = [Alert(DAMAGE_CODE, text, DAMAGE_ADVICE, blocking=True) for text in state.stores.problems]
     alerts += quota_alerts(state.quotas, state.views.trust.revocations, certificate.serial)
     alerts += revocation_alerts(certificate, state.views.trust.revocations, directory)
+    liveness = Liveness(state.views, certificate.serial, now_ms, None, state.views.open_bars.stamps())
+    viewpoint = Viewpoint(certificate, is_set_metered(directory), (), {}, state.settled_seq)
+    unknown = find_unknown_devices(state.views, liveness, viewpoint)
     ledger: dict[str, Json] = {}
     if Role.SETTLEMENT in certificate.roles:
         for point in entry_points(group="tapmesh.status", name="settlement"):  # `mesh` does not import `gateway`.
@@ -403,7 +437,7 @@ def _stored_status(state: StoredState, now_ms: int) -> dict[str, Json]:
         "stopped": _stopped_readers(state.views),
         "beyond_caps": None,
         "carried": _courier_loads(state.views),
-        "open": _open_bars(state.views, certificate.serial, None, now_ms),
+        "open": _open_bars(state.views, certificate.serial, liveness, (), unknown, now_ms),
         "own": own,
         "warnings": alerts_json(alerts),
         **night_fields(_stored_night(state, certificate)),

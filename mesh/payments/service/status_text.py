@@ -96,9 +96,8 @@ def _mesh(status: StatusDocument) -> Iterator[str]:
             yield from _peers(status["peers"], status.get("upstreams") or ())
         if catch_up := status.get("catch_up"):
             yield _catch_up(catch_up)
-        is_behind = catch_up or any(
-            one.get("to_download") or one.get("omitted") for one in status.get("upstreams") or ()
-        )
+        lacks_entries = any(one.get("to_download") or one.get("omitted") for one in status.get("upstreams") or ())
+        is_behind = catch_up or lacks_entries or status.get("open", _NO_BARS).get("unknown")
         if status["missing"]["logs"]:
             yield from _missing(status["missing"], status["coming"])
         elif status["peers"] and all(peer["in_step"] for peer in status["peers"]) and not is_behind:
@@ -204,6 +203,8 @@ def _open_bars(bars: StatusDocument) -> Iterator[str]:
         yield f"  {truncate(bar['device'], _NAME_CHARS)}, {heard}{state}"
     if len(unlinked) > _BARS_SHOWN:
         yield f"  and {len(unlinked) - _BARS_SHOWN:,} more"
+    if unknown := bars.get("unknown"):
+        yield f"Metered site: the state of {format_count(unknown, 'register')} elsewhere is unknown here"
 
 
 def _unfinished(stopped: StatusDocument) -> Iterator[str]:

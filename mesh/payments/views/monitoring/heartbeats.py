@@ -38,6 +38,7 @@ class LogHeartbeats:
     contacts: tuple[ReportedContact, ...]
     clocks: tuple[ClockOffset, ...] = ()
     """The readings that came with the newest."""
+    is_metered: bool = False
 
     @property
     def device(self) -> DeviceCertificate:
@@ -67,6 +68,7 @@ class _Log:
     """The time and type of the last contact with each party."""
     clocks: tuple[int, bytes] = (-1, b"")
     """The seq and body of the newest CLOCKS entry."""
+    is_metered: bool = False
 
 
 class HeartbeatsView:
@@ -76,9 +78,9 @@ class HeartbeatsView:
         self._logs: Table[_Log] = tables.open(
             "heartbeats",
             decode=lambda data: _Log(
-                tuple(data[0]), {one: tuple(last) for one, last in data[1].items()}, tuple(data[2])
+                tuple(data[0]), {one: tuple(last) for one, last in data[1].items()}, tuple(data[2]), data[3]
             ),
-            encode=lambda log: [log.newest, log.contacts, log.clocks],
+            encode=lambda log: [log.newest, log.contacts, log.clocks, log.is_metered],
             cached=True,
         )
         self._decoded: dict[bytes, LogHeartbeats] = {}
@@ -94,6 +96,9 @@ class HeartbeatsView:
             if kind == Kind.CLOCKS:
                 log = self._logs.edit(batch.log_id, _Log)
                 log.clocks = max(log.clocks, (seq, body))
+                self._decoded.pop(batch.log_id, None)
+            if kind == Kind.METERED:
+                self._logs.edit(batch.log_id, _Log).is_metered = True
                 self._decoded.pop(batch.log_id, None)
             if kind != Kind.HEARTBEAT:
                 continue
@@ -132,4 +137,4 @@ def _decode(log_id: bytes, genesis: Genesis, log: _Log) -> LogHeartbeats:
     if log.clocks[0] >= seq - 1:
         with suppress(PeerError):
             clocks = decode_clocks(log.clocks[1])
-    return LogHeartbeats(log_id, genesis, time_ms, decode_heartbeat(body), tuple(contacts), clocks)
+    return LogHeartbeats(log_id, genesis, time_ms, decode_heartbeat(body), tuple(contacts), clocks, log.is_metered)

@@ -13,7 +13,7 @@ from mesh.payments.views.night.backends import BackendsSection
 from mesh.payments.views.night.backlogs import backlogs_section, stops_section
 from mesh.payments.views.night.bars import BarDescription, retired_ledger_problems, unsettled_problems
 from mesh.payments.views.night.card_refunds import card_refund_problems
-from mesh.payments.views.night.completeness import measure_nights
+from mesh.payments.views.night.completeness import mark_unknown, measure_nights
 from mesh.payments.views.night.exceeded_caps import exceeded_cap_problems, unsold_return_problems
 from mesh.payments.views.night.faults import LocalState, fault_problems
 from mesh.payments.views.night.giveaways import giveaways_section
@@ -21,6 +21,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.inferred import inferred_nights
 from mesh.payments.views.night.list_conflicts import list_conflict_problems
 from mesh.payments.views.night.losses import outdated_till_problems
+from mesh.payments.views.night.metered_site import find_unknown_registers
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.phase import NightTiming
@@ -77,17 +78,19 @@ class NightReporter:
         config = views.venue.document()
         self._venue = "" if config is None else config.name
         self._wording = Wording(_NO_CURRENCY if config is None else config.currency, now_ms)
-        self._presence = presence_section(holdings, now_ms, live)
+        self._presence = presence_section(holdings, now_ms, live, is_metered=self._local.is_metered)
+        unknown = self._presence.unknown
         self._active = {serial for serial, evidence in self._presence.devices.items() if evidence.is_active}
         self._nights = inferred_nights(views, self._active) if views.closes.is_inferred else find_nights(views)
         self._remedies = _remedies(holdings, local)
         self.undecided, self._cases = find_undecided(holdings, self._wording, self._remedies)
-        self.money = EventMoney(holdings, self._nights, self._cases, self._wording)
+        unknown_registers = {device.serial for device in find_unknown_registers(views, unknown)}
+        self.money = EventMoney(holdings, self._nights, self._cases, self._wording, unknown_registers)
         self._backends = BackendsSection(holdings, self._presence, now_ms)
         nights = self._nights
         self._giveaways_of = cache(lambda number: giveaways_section(holdings, nights[number - 1]))
         self._backlogs, self._backlog_problems = backlogs_section(holdings, self._presence.devices)
-        self._stops = tuple(stops_section(views, self._presence.network))
+        self._stops = tuple(stops_section(views, self._presence.network, unknown))
 
     @property
     def clock_offsets_ms(self) -> Mapping[int, int]:
@@ -102,6 +105,7 @@ class NightReporter:
         giveaways, large_giveaways = self._giveaways_of(number)
         money = self.money.section(number, night_only=night_only)
         measured = measure_nights(holdings, nights, self._active, money.doubted)
+        measured = [mark_unknown(progress, presence.unknown) for progress in measured]
         progress = measured[number - 1]
         is_over = number < len(nights) or progress.night.is_ended or holdings.views.closes.last_night() is not None
         timing = NightTiming(holdings, progress, presence, wording.now_ms, closing=closing or is_over)
@@ -114,6 +118,7 @@ class NightReporter:
         is_complete, states = verdict.is_complete, {bar.shown_state for bar in bars}
         # Guests walk faster than couriers, so wristbands routinely show taps whose entries have not arrived.
         is_routine_gap = BY_COURIER in states and DeviceState.SILENT not in states
+        lacks_other_sites = DeviceState.UNKNOWN in states  # They may have sold the cups that come back here.
         unsynced = [
             bar.name for bar in bars if not bar.is_complete and (bar.has_unknown_payments or bar.missing_entries)
         ]
@@ -131,7 +136,7 @@ class NightReporter:
             *outdated_till_problems(holdings.views),
             *large_giveaways,
             *exceeded_cap_problems(holdings.views),
-            *unsold_return_problems(holdings.views, number, wording, unsynced),
+            *(() if lacks_other_sites else unsold_return_problems(holdings.views, number, wording, unsynced)),
             *list_conflict_problems(holdings.views),
             *self._backlog_problems,
             *verdict.problems(wording, self._remedies),
@@ -181,6 +186,6 @@ def _remedies(holdings: Holdings, local: LocalState | None) -> Remedies:
 
 
 def _worst_first(problem: Problem) -> tuple[bool, bool, int, str]:
-    """A metered uplink leads, because it makes healthy bars at other sites look silent."""
+    """A metered site leads, because it limits what the rest of the report covers."""
     is_metered = problem.code == "observer_metered"
     return not is_metered, problem.severity is not Severity.BLOCKING, -abs(problem.amount_minor or 0), problem.subject

@@ -110,6 +110,8 @@ def find_deliverers(holdings: Holdings, presence: PresenceSection) -> dict[bytes
 
     deliverers = defaultdict(list)
     for report in holdings.views.backends.reports():
+        if report.serial in presence.unknown:
+            continue
         progress = report.progress
         name = holdings.geneses[report.log_id].certificate.name
         offset_ms = presence.clock_offsets_ms[report.serial]
@@ -220,6 +222,8 @@ class BackendsSection:
         holdings = self._holdings
         ranges = {}
         for log_id, genesis in holdings.geneses.items():
+            if genesis.certificate.serial in self._presence.unknown:
+                continue  # A gateway of its own site may have delivered it.
             if genesis.lane is Lane.MONEY or holdings.views.closes.has_postings(log_id):
                 head = max((report.heads.get(log_id[:TAG_BYTES], 0) for report in reports), default=0)
                 if seqs := _unconfirmed_seqs(holdings, log_id, head):

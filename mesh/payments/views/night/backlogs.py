@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from mesh.core.kinds import Role
@@ -32,13 +32,15 @@ _NOUNS: Final[Mapping[str, str]] = {
 }
 
 
-def stops_section(views: DeviceViews, network: Network) -> Iterator[CourierStop]:
-    """Yield the couriers' stops, each with its exposure to a clone."""
+def stops_section(views: DeviceViews, network: Network, unknown: Collection[int] = ()) -> Iterator[CourierStop]:
+    """Yield the couriers' stops, each with its exposure to a clone. Nothing is claimed about `unknown` serials."""
     config = views.venue.document()
-    holders = {network.observer.serial}
+    holders = {network.observer.serial, *unknown}
     urgent = find_undelivered(views, views.urgent_updates.all(), network.zones, holders)
     lists = find_undelivered_lists(views, network.zones, holders)
     for stop in find_stops(views, network, [*urgent, *lists]):
+        if unknown and stop.serials.issubset(unknown):
+            continue
         updates = tuple(update.type.value for update in stop.updates)
         limit_minor = _clone_limit_minor(stop, network, config) if stop.is_cut_off and config is not None else None
         yield CourierStop(stop.zone, stop.bar, stop.reason, updates, stop.heard_ms, stop.due_ms, limit_minor)
@@ -63,7 +65,8 @@ def backlogs_section(
     zones = locate_devices(views, observed)
     bars: defaultdict[str | None, set[str]] = defaultdict(set)
     updates: defaultdict[str | None, list[PendingUpdate]] = defaultdict(list)
-    for item in find_undelivered(views, views.urgent_updates.all(), zones, {observer}):
+    unknown = {serial for serial, device in presence.items() if device.is_unknown}  # Their confirmations never arrive.
+    for item in find_undelivered(views, views.urgent_updates.all(), zones, {observer, *unknown}):
         for bar in item.bars:
             bars[zones.get(bar.serial)].add(bar.name)
         wristband = None if item.update.card is None else wristband_number(item.update.card)

@@ -62,6 +62,8 @@ class BarDescription:
         """Return what is wrong with the device. Bars that have not opened share one problem instead."""
         progress, part = self.progress, self.progress.part
         match progress.state:
+            case DeviceState.UNKNOWN:
+                return None
             case DeviceState.WRITTEN_OFF:
                 return self._written_off()
             case state if state in OPEN_STATES and part.close is not None:
@@ -87,6 +89,8 @@ class BarDescription:
                 return None
 
     def _action(self) -> str | None:
+        if self.progress.state is DeviceState.UNKNOWN:
+            return None
         if (problem := self.problem()) is not None and (self.progress.is_complete or problem.code != "written_off"):
             return problem.remedy
         if self.timing.phase is not Phase.CLOSING:

@@ -103,6 +103,15 @@ class _Gauge:
         return progress.is_lacking or progress.state not in {DeviceState.CLOSED, DeviceState.REVOKED}
 
 
+def mark_unknown(progress: NightProgress, unknown: Container[int]) -> NightProgress:
+    """Withdraw the verdicts on the `unknown` serials. Even one that has closed may have sold again unseen."""
+    devices = (
+        DeviceProgress(device.part, DeviceState.UNKNOWN, 0, 0) if device.part.device.serial in unknown else device
+        for device in progress.devices
+    )
+    return replace(progress, devices=tuple(devices))
+
+
 def awaited_devices(progress: Sequence[NightProgress]) -> list[DeviceProgress]:
     """Return the devices that keep a report of these nights provisional, each with its first incomplete night."""
     awaited: dict[int, DeviceProgress] = {}

@@ -12,7 +12,9 @@ from mesh.payments.entries.night import PREFIX_BYTES, NightEndBody, RosterRow, s
 from mesh.payments.views.night.report import DeviceState
 
 WHOLE_LOG: Final = range(ENTRY_SEQ_MAX + 1)
-OPEN_STATES: Final = frozenset({DeviceState.ACTIVE, DeviceState.SILENT, DeviceState.NOT_OPENED, DeviceState.RETIRED})
+OPEN_STATES: Final = frozenset(
+    {DeviceState.ACTIVE, DeviceState.SILENT, DeviceState.NOT_OPENED, DeviceState.RETIRED, DeviceState.UNKNOWN}
+)
 """The states of a device whose close is awaited."""
 
 

@@ -45,6 +45,8 @@ class LocalState:
     directory: str = ""
     disk: Sequence[Fault] | None = None
     """The faults of the observer's free space, measured just now."""
+    is_metered: bool = False
+    """The setting `metered` in a stopped observer's files."""
 
 
 def fault_problems(

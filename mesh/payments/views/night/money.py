@@ -7,7 +7,7 @@ losses depend on a wristband's whole history, so they are always those of the ev
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from operator import attrgetter
 
@@ -46,7 +46,7 @@ from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from mesh.payments.views.sales.running_totals import Totals, add_up
-from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount
+from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, LossReason
 from mesh.payments.views.wristbands.risk import assess_event
 
 
@@ -75,9 +75,20 @@ class _Amounts:
 
 
 class EventMoney:
-    """Reads every wristband and register once, for the sections of any night. All money must have been folded."""
+    """Reads every wristband and register once, for the sections of any night. All money must have been folded.
 
-    def __init__(self, holdings: Holdings, nights: Sequence[Night], cases: Sequence[Case], wording: Wording) -> None:
+    `unknown` has the serials of the registers whose entries a metered site does not download. Those are not missing.
+    """
+
+    def __init__(
+        self,
+        holdings: Holdings,
+        nights: Sequence[Night],
+        cases: Sequence[Case],
+        wording: Wording,
+        unknown: Collection[int] = (),
+    ) -> None:
+        self._unknown = unknown
         self._holdings = holdings
         self._nights = nights
         self._cases = cases
@@ -90,13 +101,21 @@ class EventMoney:
         logs = {log.log_id: log for of_register in registers.values() for log in of_register}
         missing = find_missing_money(holdings, reader, self.wristbands.with_gaps, logs)
         self._before_reissues = find_missing_before_reissues(holdings, reader, self.wristbands.replaced)
+        losses = self.wristbands.losses
+        if unknown:
+            missing.pop(None, None)  # The logs without a known author are theirs too.
+            for serial in unknown:
+                missing.pop(serial, None)
+                self._before_reissues.pop(serial, None)
+            # A guest who topped up at another site looks overdrawn here.
+            losses = [item for item in losses if item.loss.reason is not LossReason.MISSING_ENTRIES]
         stored = [part for log in logs.values() for part in log.nights]
         self.adjustments = night_adjustments(holdings.views, nights)
         stored += adjusted_takings(holdings, self.adjustments)
         self._amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
         shifts = [shift for register in registers.values() for shift in drawer_shifts(holdings, register, index)]
         self.shifts = adjust_drawers(shifts, self.adjustments, nights, holdings.views)
-        self._losses = list_losses(holdings, self.wristbands.losses)
+        self._losses = list_losses(holdings, losses)
         self._other_unposted_minor = self._untrusted_top_ups_minor = 0
         if rules_of(holdings.views.money_rules()).reports_all_missing_taps:
             # Missing sales lower the balances, and are reported separately. Adding them back leaves the other taps.
@@ -117,6 +136,9 @@ class EventMoney:
         places = _places(holdings, amounts, wristbands.balance_minor)
         doubted = doubted_devices(event.missing, self._index)
         unposted = dict(self._unposted_problems(doubted))
+        unattributed = list(_unattributed_problems(holdings, event.missing, self._before_reissues, unposted, wording))
+        if self._unknown:
+            unattributed = []  # The gap before a record may consist of other sites' taps, whoever wrote that record.
         rules = holdings.views.money_rules()
         return MoneySection(
             devices=_money_by_device(holdings, amounts),
@@ -128,7 +150,7 @@ class EventMoney:
                 *drawer_problems(drawers, closed, wording, has_totals=holdings.views.takings.latest() is not None),
                 *loss_problems(self._losses, self._cases, wording, rules, self._untrusted_top_ups_minor),
                 *unposted.values(),
-                *_unattributed_problems(holdings, event.missing, self._before_reissues, unposted, wording),
+                *unattributed,
             ),
             doubted=doubted,
             nights=tuple(_night_figures(night, event.stored) for night in self._nights),

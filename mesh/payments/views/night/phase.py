@@ -50,7 +50,7 @@ class NightTiming:
     def presence(self, bar: DeviceProgress) -> Presence:
         """Return a bar's presence. Its first courier is due one interval after the night began or it was enrolled."""
         presence, interval_ms = self._section.devices[bar.part.device.serial], self._courier_interval_ms(bar)
-        if not interval_ms or (bar.part.has_opened and presence.heard_ms is not None):
+        if presence.is_unknown or not interval_ms or (bar.part.has_opened and presence.heard_ms is not None):
             return presence
         if self._start_ms is None:
             return replace(presence, courier_due_ms=None, awaits_courier=True)
@@ -89,6 +89,8 @@ class NightTiming:
         closed = selling = others = 0
         for bar in progress.devices:
             presence = self.presence(bar)
+            if presence.is_unknown:
+                continue
             if bar.state is DeviceState.CLOSED or bar.part.is_reopened:
                 closed += 1
             elif bar.state in {DeviceState.ACTIVE, DeviceState.SILENT, DeviceState.NOT_OPENED}:

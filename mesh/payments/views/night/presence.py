@@ -18,6 +18,7 @@ from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.liveness import DeviceLiveness, Liveness
+from mesh.payments.views.night.metered_site import Viewpoint, find_unknown_devices
 from mesh.payments.views.night.network import Network, Observer, survey_network
 from mesh.payments.views.night.power_cuts import find_dark_devices
 from mesh.payments.views.night.report import Contact, Courier, Gateway, Link, Presence, TapLatency
@@ -43,10 +44,12 @@ class PresenceSection:
     wrong_clocks: tuple[str, ...]
     """The names of the devices whose clocks disagree with the others."""
     in_use: tuple[DeviceCertificate, ...]
-    """The devices that are not revoked, and not switched off for good."""
+    """The devices that are not revoked, not switched off for good, and not unknown."""
     clock_offsets_ms: Mapping[int, int]
     """How far each device's clock is ahead of the observer's, by serial."""
     network: Network
+    unknown: frozenset[int]
+    """The serials of the devices that the observer cannot judge, because its site is metered."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -56,7 +59,10 @@ class _Visit:
     serial: int
 
 
-def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -> PresenceSection:
+def presence_section(
+    holdings: Holdings, now_ms: int, live: LiveStatus | None, *, is_metered: bool = False
+) -> PresenceSection:
+    """`is_metered` is the observer's setting, for when neither `live` nor its heartbeats state it."""
     views, own = holdings.views, holdings.certificate.serial
     stamps = [(holdings.geneses[log_id].certificate.serial, ms) for log_id, ms in holdings.last_ms.items()]
     linked = None if live is None else {int(peer["serial"]) for peer in live["peers"]}
@@ -76,10 +82,15 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
     # An observer that has stopped has no links, so it reports what was last known to reach the ledger.
     for serial in network.connected if live is None else network.local:
         devices[serial] = replace(devices[serial], is_connected=devices[serial].is_active)
-    in_use = _devices_in_use(views, devices)
+    is_metered = is_metered or (live is not None and reports_metered(live))
+    viewpoint = Viewpoint(holdings.certificate, is_metered, linked or (), zones, holdings.settled_seq)
+    unknown = find_unknown_devices(views, liveness, viewpoint)
+    devices |= {serial: _as_unknown(devices[serial]) for serial in unknown}
+    in_service = _devices_in_use(views, devices)
+    in_use = [device for device in in_service if device.serial not in unknown]
     heard = (presence.heard_ms for serial, presence in devices.items() if serial != own)
     links = _links(devices, liveness, live, now_ms)
-    gateways = [_update_own(gateway, live) for gateway in _gateways(in_use, devices, liveness)]
+    gateways = [_update_own(gateway, live) for gateway in _gateways(in_service, devices, liveness)]
     return PresenceSection(
         devices=devices,
         gateways=tuple(_mark_standby_bars(gateways, in_use, network)),
@@ -96,7 +107,17 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
         in_use=tuple(in_use),
         clock_offsets_ms={serial: liveness.offset_ms(serial) for serial in devices},
         network=network,
+        unknown=unknown,
     )
+
+
+def reports_metered(live: LiveStatus) -> bool:
+    """Return True if a program omits other sites' sales. The uplink of a mere courier does so without the setting."""
+    return bool(live.get("metered")) or any(upstream.get("omitted") for upstream in live.get("upstreams") or ())
+
+
+def _as_unknown(presence: Presence) -> Presence:
+    return Presence(heard_ms=presence.heard_ms, zone=presence.zone, is_unknown=True)
 
 
 def _reaches_ledger(own: DeviceCertificate, live: LiveStatus | None) -> bool:
@@ -163,7 +184,7 @@ def _gateways(
     for device in devices:
         log = liveness.newest.get(device.serial)
         name, serial, evidence = device.name, str(device.serial), presence[device.serial]
-        if log is not None and (uplink := log.newest.uplink) is not None:
+        if log is not None and (uplink := log.newest.uplink) is not None and not evidence.is_unknown:
             since_ms = (
                 None
                 if uplink.down_s is None
@@ -179,7 +200,8 @@ def _gateways(
                 is_relayed=log.newest.is_relayed,
             )
         elif Role.GATEWAY in device.roles:
-            yield Gateway(name, serial, evidence, None, None, None, is_standby=has_carrier and log is not None)
+            is_standby = has_carrier and log is not None and not evidence.is_unknown
+            yield Gateway(name, serial, evidence, None, None, None, is_standby=is_standby)
 
 
 def _update_own(gateway: Gateway, live: LiveStatus | None) -> Gateway:

@@ -13,6 +13,7 @@ from mesh.core.kinds import SELLING, Role
 from mesh.core.text import format_list
 from mesh.payments.remedies import advise, option
 from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.metered_site import find_unknown_registers
 from mesh.payments.views.night.presence import LiveStatus, PresenceSection, has_working_uplink
 from mesh.payments.views.night.report import Gateway, Presence, Problem, Severity
 from mesh.payments.views.night.wording import Wording
@@ -34,10 +35,12 @@ def presence_problems(
     staleness = _observer_problem(holdings, section, live, wording, is_complete=is_complete)
     if staleness is None and is_complete:
         staleness = _no_recent_contact(holdings, section, wording)
+    gateways = [gateway for gateway in section.gateways if not gateway.presence.is_unknown]
     return [
         *_clones(holdings),
+        *_metered_problems(holdings, section),
         *([] if staleness is None else [staleness]),
-        *_gateway_problems(holdings, section.gateways, wording, is_complete=is_complete),
+        *_gateway_problems(holdings, gateways, wording, is_complete=is_complete),
         *(() if is_complete else _clock_problems(section.wrong_clocks)),
     ]
 
@@ -75,13 +78,21 @@ def _minute(time_ms: int | None) -> str:
     return "" if time_ms is None else str(time_ms // 60_000)
 
 
+def _metered_problems(holdings: Holdings, section: PresenceSection) -> Iterator[Problem]:
+    if registers := find_unknown_registers(holdings.views, section.unknown):
+        name, listed = holdings.certificate.name, format_list([device.name for device in registers], _NAMES_MAX)
+        text = f"{name} is at a metered site, so the state and the sales of {listed} are unknown here."
+        remedy = "For other sites and for the whole night, get this report from the ledger or the office."
+        yield Problem("observer_metered", Severity.WARNING, name, text, remedy)
+
+
 def _observer_problem(
     holdings: Holdings, section: PresenceSection, live: LiveStatus | None, wording: Wording, *, is_complete: bool
 ) -> Problem | None:
     own = holdings.certificate
     on_site = (device for device in section.in_use if device.roles - {Role.MANAGER, Role.SETTLEMENT})
     others = [section.devices[device.serial] for device in on_site if device.serial != own.serial]
-    if not others:
+    if not others and not (live is None and section.unknown):
         return None
     last_ms = _last_contact_ms(others, wording)
     effect = "so this report may be out of date."
@@ -92,9 +103,6 @@ def _observer_problem(
         code, text = "observer_stopped", advise(option(f"{own.name} is not running", "Sync is paused"), ", ", effect)
         program = "the office" if own.roles == {Role.MANAGER} else "it"
         remedy = option(f"Start {program}, or get this report from a running gateway.", "It resumes by itself.")
-    elif any(upstream.get("omitted") for upstream in live.get("upstreams") or ()):
-        code, text = "observer_metered", f"{own.name} has a metered uplink, so this report lacks other sites' sales."
-        remedy = "Get this report from the ledger or the office before you act on anything about other sites."
     elif _is_cut_off(own, live, others) and not (is_complete and _was_just_connected(live, last_ms, wording)):
         code, text = "observer_cut_off", f"{own.name} is not connected to any device, {effect}"
         remedy = "Check its network, or get this report from another device. The bars may still be selling."

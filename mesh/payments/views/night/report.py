@@ -26,6 +26,8 @@ class DeviceState(StrEnum):
     RETIRED = "retired"
     WRITTEN_OFF = "written_off"
     REVOKED = "revoked"
+    UNKNOWN = "unknown"
+    """It is at another site, whose entries the observer's metered site does not download."""
 
 
 class Severity(StrEnum):
@@ -83,6 +85,8 @@ class Presence:
     """True until `courier_due_ms`, or before any bar opens. It is then no problem if the device is not active."""
     is_connected: bool = False
     """True if it is active, and its entries arrive without a courier."""
+    is_unknown: bool = False
+    """True if the observer's site is metered, and cannot hear it. The other flags are then False."""
 
     @property
     def is_running(self) -> bool:
@@ -441,6 +445,11 @@ class NightReport:
     stops: tuple[CourierStop, ...] = ()
     """Most urgent first, as couriers get them."""
     backends: tuple[BackendStatus, ...] = ()
+
+    @property
+    def lacks_other_sites(self) -> bool:
+        """True if the observer's site is metered, and some registers are unknown to it."""
+        return any(device.state is DeviceState.UNKNOWN for device in self.devices)
 
     @property
     def owed_to_guests_minor(self) -> int:

@@ -65,6 +65,7 @@ _KEYS: Final[dict[type, tuple[str, ...]]] = {
         "courier_due_ms",
         "awaits_courier",
         "is_connected",
+        "is_unknown",
     ),
     report.Contact: ("name", "is_phone", "time_ms"),
     report.DeviceMoney: ("held_minor", "unsettled_minor", "missing_minor", "sales_minor", "top_ups_minor"),

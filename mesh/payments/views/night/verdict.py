@@ -39,6 +39,11 @@ class Verdict:
         devices, night = self.progress.devices, self.progress.night
         if not devices:
             return "No registers found"
+        if self._lacks_other_sites:
+            known = _known_devices(self.progress)
+            if not known:
+                return "All registers are at other sites, and unknown here"
+            return f"{_count_registers(known, self.timing)} at this site; other sites are unknown"
         if not all(device.is_complete for device in devices):
             return _count_registers(devices, self.timing)
         if not all(one.is_complete for one in self.earlier):
@@ -53,10 +58,10 @@ class Verdict:
             sync = Publish().phrase("and run at the office: {}", "or sync if this office was restored.")
             remedy = advise(Enrol().offer("Enrol them, "), sync)
             yield Problem("no_bars", Severity.BLOCKING, "", text, remedy)
-        for number in (one.night.number for one in self.earlier if not (one.is_complete or self._is_settling(one))):
+        for number in (one.night.number for one in self.earlier if self._is_overdue(one)):
             text, remedy = f"Night {number} is still incomplete.", advise("To see why, ", remedies.show(number))
             yield Problem("earlier_night", Severity.BLOCKING, f"night {number}", text, remedy)
-        if self._is_deciding:
+        if self._is_deciding and not self._lacks_other_sites:  # A metered site may miss the acknowledgement.
             text = "A manager's decision or revocation has not reached the ledger."
             yield Problem("unsettled", Severity.BLOCKING, "the office", text, SETTLE)
         yield from self._corrections(remedies)
@@ -64,9 +69,16 @@ class Verdict:
         yield from self._later_sales(remedies)
         yield from self._closes_apart(wording, remedies)
 
-    def _is_settling(self, night: NightProgress) -> bool:
+    def _is_overdue(self, night: NightProgress) -> bool:
+        """Return True if an earlier night waits for more than unknown registers and closes that are settling."""
         awaited = [bar for bar in night.devices if not bar.is_complete]
-        return bool(awaited) and all(map(self.timing.is_settling, awaited))
+        if not awaited:
+            return not night.is_complete
+        return not all(bar.state is DeviceState.UNKNOWN or self.timing.is_settling(bar) for bar in awaited)
+
+    @property
+    def _lacks_other_sites(self) -> bool:
+        return any(device.state is DeviceState.UNKNOWN for device in self.progress.devices)
 
     @property
     def _is_deciding(self) -> bool:
@@ -74,7 +86,7 @@ class Verdict:
 
     def _corrections(self, remedies: Remedies) -> Iterator[Problem]:
         for one in self.later:
-            is_in, subject = all(device.is_complete for device in one.devices), _names(one.devices, remedies)
+            is_in, subject = all(device.is_complete for device in _known_devices(one)), _names(one.devices, remedies)
             text = f"{subject} recorded corrections after the event{'' if is_in else ', and some are not settled'}."
             severity = Severity.WARNING if is_in else Severity.BLOCKING
             remedy = advise("To see them, ", remedies.show(one.night.number))
@@ -124,6 +136,10 @@ class Verdict:
             text = f"{subject} closed more than {hours} hours before the last bar did, at {wording.clock(last_ms)}."
             remedy = "If anything was sold there since, connect the reader and close the night again."
             yield Problem("closes_apart", Severity.WARNING, subject, text, remedy)
+
+
+def _known_devices(night: NightProgress) -> list[DeviceProgress]:
+    return [device for device in night.devices if device.state is not DeviceState.UNKNOWN]
 
 
 def _count_registers(devices: Sequence[DeviceProgress], timing: NightTiming) -> str:

@@ -133,6 +133,7 @@ def test_metered_device_writes_a_quarter_of_the_heartbeats(tmp_path):
         async with beating(BAR.write_directory(tmp_path / "bar"), is_metered=True) as device:
             await trio.sleep(100)
             assert newest(device).next_s == 4 * INTERVAL_S_MIN
+            assert [log.is_metered for log in device.views.heartbeats.logs()] == [True]
 
     run_virtually(scenario)
 
