@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from mesh.payments.running.site import Site
+from mesh.payments.views.night import presence
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.command.report import SimReport, format_report
 from mesh.testing.run import play
@@ -61,3 +62,9 @@ def test_oracle_notices_a_peer_that_is_taken_for_the_ledger(monkeypatch):
 def test_oracle_notices_a_top_up_that_cannot_be_spent(monkeypatch):
     monkeypatch.setattr(limit_checks, "_can_check_online", lambda current, settlement: not settlement.is_offline)
     assert "of which nothing could be spent" in false_claims(ABSENT)
+
+
+@pytest.mark.full
+def test_oracle_notices_a_metered_bar_that_blames_other_sites(monkeypatch):
+    monkeypatch.setattr(presence, "find_unknown_devices", lambda *arguments: frozenset())
+    assert "silent, although it does not download its entries" in false_claims(ABSENT)

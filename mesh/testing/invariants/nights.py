@@ -23,6 +23,7 @@ from mesh.payments.views.night.division import NightProgress
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.sign_off import draft_sign_off, sign_off_entries
 from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.holdings import ProcessHoldings
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
 
@@ -34,20 +35,6 @@ OPENING_SHARE: Final = 0.5
 """Staff open the next night at this share of the bars. The others hear of it."""
 RESTARTS_PER_NIGHT: Final = 0.5
 """The mean number of clean restarts of each bar."""
-
-
-class _ProcessLogs:
-    """The `LogExtents` of a running simulated device."""
-
-    def __init__(self, process: SimProcess) -> None:
-        self.views, self._logs = process.views, process.node.frontier.logs
-
-    def held_seq(self, log_id: bytes) -> int:
-        return self._logs[log_id].highest_seq if log_id in self._logs else -1
-
-    def settled_seq(self, log_id: bytes) -> int:
-        self.views.receipts.verify(log_id)
-        return self.views.receipts.safe_seq(log_id)
 
 
 class NightProbe:
@@ -142,7 +129,7 @@ class NightProbe:
         self._clock.after(AUDIT_S, self._audit)
 
     def _contradictions(self, process: SimProcess, progress: NightProgress) -> Iterator[str]:
-        ledger, stored = self._world.settlement.ledger, _ProcessLogs(process)
+        ledger, stored = self._world.settlement.ledger, ProcessHoldings(process)
         settled = None if ledger is None else {log.log_id: max(log.heads).seq for log in ledger.heads() if log.heads}
         claim = f"{process.name} reported night {progress.night.number} as complete"
         for bar in self._bars():
@@ -175,4 +162,4 @@ def _sign(process: SimProcess, step: Step | None) -> bool:
 
 
 def _verdicts(process: SimProcess) -> list[NightProgress]:
-    return measure_nights(_ProcessLogs(process), find_nights(process.views))
+    return measure_nights(ProcessHoldings(process), find_nights(process.views))

@@ -11,6 +11,7 @@ from typing import Final
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.device.heartbeat_schedule import HeartbeatSchedule
 from mesh.payments.entries.heartbeat import Heartbeat, PeerLink, UplinkState
+from mesh.payments.entries.metered import METERED_BODY
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.site import REVIEW_S
 from mesh.testing.scenario import OutageConfig
@@ -83,6 +84,7 @@ class _Reporter:
         self.process, self._devices = process, devices
         usage = process.node.quotas.usage(process.certificate, Lane.TELEMETRY)
         self._schedule = HeartbeatSchedule(usage, process.world.clock.now, is_metered=process.is_metered)
+        self._has_written = False
         self._linked: set[bytes] = set()
         self._uplink: UplinkState | None = None
 
@@ -94,7 +96,9 @@ class _Reporter:
         has_new_path = not process.site.carriers.isdisjoint(linked - self._linked) or (linked and not self._linked)
         self._schedule.set_changed(bool(has_new_path or self._linked - linked or uplink != self._uplink), now_s)
         if now_s >= self._schedule.due_s:
-            self._linked, self._uplink = linked, uplink
+            if process.is_metered and not self._has_written:
+                process.append(Lane.TELEMETRY, Kind.METERED, METERED_BODY)
+            self._has_written, self._linked, self._uplink = True, linked, uplink
             links = tuple(PeerLink(peer, 0) for peer in sorted(linked))
             next_s = self._schedule.advance(self._devices, now_s)
             heartbeat = Heartbeat(next_s, process.node.zone, links=links, uplink=uplink)
