@@ -250,6 +250,8 @@ class PeopleConfig:
     """Probability that a guest with a balance returns cups at a bar instead of buying."""
     tops_up_early: float = 0.0
     """Probability that a guest tops up although the balance would pay for the order."""
+    loses_wristbands: bool = True
+    """If False, a guest who visits a till never needs a replacement."""
     retries_after_timeout: bool = False
     """If True, a guest taps again after an online check has timed out. Otherwise staff cancels the order."""
 

@@ -393,6 +393,7 @@ def _decline(
     if is_waiting:
         armed = Armed(replace(basket, card=presented.card), context.now_us)
         return replace(state, phase=armed), (*request_check, Show(order_notice(TapNotice.CHECK_NEEDED, basket)))
+    refusal = torn_credits.explain_unwritten(state, presented, refusal, context)
     red = _red(presented, basket, with_charge_status(refusal, basket), context)
     if basket.order is None or basket.order.required_method is not None:
         return replace(state, phase=idle_phase(state, context)), (*request_check, Show(red))

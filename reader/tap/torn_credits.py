@@ -100,6 +100,20 @@ def unwritten(top_up: Intent, context: TapContext) -> TapRefusal:
     return TapRefusal(DeclineReason.NOT_WRITTEN, text, _("One moment, please."), charge_status="")
 
 
+def explain_unwritten(
+    state: TapState, presented: PresentedWristband, refusal: TapRefusal, context: TapContext
+) -> TapRefusal:
+    """Do not call a wristband a copy that lacks only a credit which this device committed, and can still write."""
+    if refusal.reason is not DeclineReason.OLDER_STATE:
+        return refusal
+    for intent in (opened.intent for opened in state.open_intents if opened.committed):
+        is_owed = intent.card == presented.card and is_committed_on_cancel(intent)
+        if is_owed and resolve_with_logs(intent, presented, context) is TornTapVerdict.NOT_WRITTEN:
+            text = _("Tap this wristband without an order first: an earlier credit is not on it yet.")
+            return replace(refusal, explanation=text, attendee=_("One moment, please."))
+    return refusal
+
+
 def post_read_credit(state: TapState, was_read: Callable[[Intent], bool]) -> Transition | None:
     """Commit a torn credit that has reached its wristband, between orders. Return None if there is none.
 

@@ -87,7 +87,7 @@ class WristbandServices:
             case Operation.PAYOUT:
                 self._crowd.visit(attendee, tills, Operation.PAYOUT, 0)
             case _:
-                return self.lose_and_reissue(attendee, tills)
+                return self._config.loses_wristbands and self.lose_and_reissue(attendee, tills)
         return True
 
     def lose_and_reissue(self, attendee: Attendee, tills: Sequence[SimDevice]) -> bool:

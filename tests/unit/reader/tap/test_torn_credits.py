@@ -56,6 +56,20 @@ def test_wristband_that_missed_a_cancelled_reissue_gets_it_once_on_its_return(wo
 
 
 @scenario
+def test_replacement_that_missed_its_reissue_is_not_called_a_copy(world, bar):
+    lost, new = world.chip(2000), world.chip(0)
+    reissue(world, bar, lost, 2000)
+    bar.hold(new, torn_after=0)
+    bar.cancel()
+    bar.ring(Operation.TOP_UP, 500)
+    (red,) = reds(bar.hold(new))
+    assert red.refusal.explanation.startswith("Tap this wristband without an order first")
+    assert greens(bar.hold(new))[0].balance_minor == 2000
+    bar.ring(Operation.TOP_UP, 500)
+    assert greens(bar.hold(new))[0].balance_minor == 2500
+
+
+@scenario
 def test_confirmed_write_is_committed_without_a_read_back_and_only_once(world, bar):
     lost, new = world.chip(2000), world.chip(0)
     reissue(world, bar, lost, 2000)
