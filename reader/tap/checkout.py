@@ -223,6 +223,12 @@ class Checkout:
         if isinstance(event, Pay) and event.method is PaymentMethod.CARD and self._ask_about_card_refund(()):
             return
         self.machine, effects = handle(before, event, self.context())
+        is_outdated = (
+            isinstance(event, events.WristbandRead) and event.presented.settlement.presumed_verdict is not None
+        )
+        if is_outdated and any(isinstance(effect, events.RequestOnlineCheck) for effect in effects):
+            # A request names only a hash, as does an abort. The ledger needs the record itself before it decides.
+            self._log_sightings(is_outdated=True)
         self.pending += effects
         self._release_abandoned_approvals()
         self.on_step(before, event)
@@ -325,7 +331,8 @@ class Checkout:
     def _is_unposted_write(self, intent: Intent) -> bool:
         return self._venue.is_unposted_write(intent.card, record_hash(intent.written)) and not self._storage_obstacle()
 
-    def _log_sightings(self) -> None:
+    def _log_sightings(self, *, is_outdated: bool = False) -> None:
+        """Log the unexplained records last read. An outdated one is logged even if an abort explains it."""
         read, self._last_read = self._last_read, None
         if read is None or self._sightings_logged >= SIGHTINGS_LOGGED_MAX:
             return
@@ -335,6 +342,8 @@ class Checkout:
             return
         torn_top_ups = {intent.card for intent in self.machine.torn_intents if intent.operation is Operation.TOP_UP}
         records = self._venue.unexplained_records(card, on_chip, self._identity.roles, is_torn=card in torn_top_ups)
+        if is_outdated and on_chip[0] not in records:
+            records = [on_chip[0], *records]
         if records and not self._storage_obstacle():
             self._sightings_logged += len(records)
             self.pending.append(events.LogSightings(tuple(records)))

@@ -5,21 +5,19 @@ import random
 import pytest
 
 from gateway.settlement_api import OfferedBatch
-from mesh.core.chain import encode_batch, parse_genesis, validate_batch
+from mesh.core.chain import encode_batch
 from mesh.core.kinds import Role
 from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.entries.wristband_record import NO_PARENT, decode_record, record_hash
-from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.wristbands.standing import WristbandStatus
 from reader.card import BLANK_HASH
-from reader.tap.venue_views import VenueViews
 from tests.support.histories.clone_case import VENUE
 from tests.support.histories.disputes import DisputedHistory
 from tests.support.histories.ledger import Evening
 from tests.support.replication.network import runs_of
 from tests.support.settlement.auditor import Deliveries, build_views
-from tests.support.settlement.standings import Publisher, standings_logs
+from tests.support.settlement.standings import Publisher, bar_with_updates_only
 from tests.support.tiers import first_is_quick, seed_sweep
 
 
@@ -41,17 +39,6 @@ def publish_while_uploading(ledger, venue, batches, rng):
         offers = waiting
     publisher.publish()
     assert Publisher(ledger, service, "last").publish() == 0, "a comparison of all wristbands finds nothing more"
-
-
-def bar_with_updates_only(ledger, rng):
-    views, deliveries = DeviceViews(ledger.root), []
-    for log in standings_logs(ledger).values():
-        genesis = parse_genesis(log.entries[0], ledger.root)
-        views.fold(validate_batch(log.log_id, log.entries[:1]), genesis, None)
-        deliveries += [(validate_batch(log.log_id, [entry]), genesis) for entry in log.entries[1:]]
-    for batch, genesis in rng.sample(deliveries * 2, 2 * len(deliveries)):
-        views.fold(batch, genesis, None)
-    return VenueViews(views, bytes.hex)
 
 
 def assert_same_verdicts(ledger, arrived, rng):

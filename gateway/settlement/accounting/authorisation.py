@@ -3,9 +3,9 @@
 | Condition | Verdict |
 |---|---|
 | a double spend blocks the wristband, or its account was also reissued to another | HELD (blocked) |
-| a manager unblocked another copy, and rejected this record | HELD |
+| a manager rejected this record or its parent | HELD |
+| the record is outdated: a tap or a link consumed it, another branch has passed it, or it was replaced | SPENT |
 | the balance was paid to a bank account or donated | ALLOWED, but nothing |
-| a valid tap has consumed the record | SPENT |
 | no known tap wrote the record | undecided: its entry has not arrived |
 | the tap that wrote the record is invalid | NOT_COUNTED |
 | the account is below the record's balance, and the history has gaps | undecided: a top-up may be missing |
@@ -35,7 +35,7 @@ from mesh.payments.formats.online_check import CheckVerdict
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import settled_records
-from mesh.payments.views.wristbands.decisions import blocking_conflicts, rejected_records
+from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.payouts import paid_out_minor
 from mesh.payments.views.wristbands.statement import account_statement
 from mesh.payments.views.wristbands.witnesses import Wristbands
@@ -105,22 +105,24 @@ def decide_check(
     tap_minor_max: int = AMOUNT_MINOR_MAX,
     reserved_minor: int = 0,
     is_aborted: bool = False,
+    outdated: CheckVerdict | None = None,
 ) -> CheckDecision | None:
     """Apply the table in the module docstring (spec/check.md). Return None if the check is undecided.
 
     `tap_minor_max` enforces the caps on older tills that do not know them, so that a balance forged by a stolen till
-    cannot be paid out at once. `reserved_minor` is the sum of the wristband's open approvals.
+    cannot be paid out at once. `reserved_minor` is the sum of the wristband's open approvals. `outdated` is the
+    record's :func:`mesh.payments.views.wristbands.record_checks.outdated_verdict`.
 
     Suppose that a record shows 50.00, its account has 30.00, and 12.00 is reserved. If the history has a gap, the check
     is undecided, because a top-up of 20.00 may be missing. Otherwise it allows 18.00.
     """
     presented = record_hash[:HASH_PREFIX_BYTES]
-    if blocking_conflicts(account) or is_reissued_twice or presented in rejected_records(account):
+    if blocking_conflicts(account) or is_reissued_twice:
         return CheckDecision(CheckVerdict.HELD)
+    if outdated is not None:  # This precedes every ALLOWED, because even one with nothing grants a credit.
+        return CheckDecision(outdated)
     if paid_out_minor(account.payouts):
         return _NOTHING_ALLOWED
-    if any(tx.consumed == presented for tx in account.counted):
-        return CheckDecision(CheckVerdict.SPENT)
     is_explained = is_aborted or _is_settled(presented, account) or _has_valid_writer(presented, account)
     if not is_explained:
         has_invalid_writer = find_writer(record_hash, account.uncounted) is not None

@@ -6,7 +6,7 @@ and storage cannot diverge.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import Final
@@ -32,6 +32,8 @@ from mesh.payments.views.config.document import VenueConfigView
 from mesh.payments.views.lists.catalogue import CatalogueView
 from mesh.payments.views.lists.staff import StaffView
 from mesh.payments.views.lists.stock import StockView
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.uncorroborated import corroborated_history
 from mesh.replication.trust import TrustView
 
 MANAGER_KINDS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK})
@@ -183,6 +185,10 @@ class LedgerLogs:
     def tap(self, tx: Transaction) -> TapBody:
         """Load the signed tap behind a transaction."""
         return decode_tap(self.body(tx.log, tx.seq, tx.entry_id))
+
+    def corroborated_history(self, account: WristbandAccount) -> Sequence[Transaction]:
+        """Return the history by which standing updates and online checks judge a record, as a bar does."""
+        return corroborated_history(account, lambda log: self.contexts[log].is_revoked)
 
     def open_log(self, log_id: bytes, genesis: Genesis) -> LedgerLog:
         """Add a log whose genesis and first batch have been validated."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import takewhile
 
 from gateway.settlement.accounting.authorisation import (
@@ -22,6 +23,7 @@ from gateway.settlement.accounting.authorisation import (
     decide_reissue,
     find_writer,
 )
+from gateway.settlement.accounting.ledger import records_of
 from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.results import DecidedChecks
 from gateway.settlement.accounting.rows import LedgerRows
@@ -43,6 +45,7 @@ from mesh.payments.formats.online_check import (
 from mesh.payments.views.settlement.approvals import is_used
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
+from mesh.payments.views.wristbands.record_checks import outdated_verdict
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
@@ -58,6 +61,8 @@ class OnlineCheckTable:
         """Decided checks, oldest change first."""
         self._consumers: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """Checked wristbands, keyed by the hash prefix of each record that their taps consumed."""
+        self._found_spent: set[tuple[bytes, bytes]] = set()
+        """The checks that are SPENT by a decision since this ledger was opened, and that were not released."""
         self._count_by_log: Counter[int] = Counter()
         self._count_by_device: Counter[int | None] = Counter()
         for row in sorted(rows.held(CheckRow), key=lambda row: row.changed):
@@ -132,6 +137,7 @@ class OnlineCheckTable:
     def release(self, approval: Approval, log: int) -> bool:
         """End an approval, even if its request has not arrived. Return True if that is new."""
         self._add_row(approval.card, approval.subject, log)
+        self._found_spent.discard((approval.card, approval.subject))
         row = self._by_wristband.get(approval.card, {}).get(approval.subject)
         if row is None or row.verdict == CheckVerdict.SPENT:
             return False
@@ -144,7 +150,8 @@ class OnlineCheckTable:
         row = self._by_wristband.get(response.card, {}).get(response.record_hash)
         if published.granted is None:
             return False
-        if row is not None and row.is_final:
+        # A restored ledger may get the request first, and find its record outdated by now. The grant still holds.
+        if row is not None and row.is_final and (row.card, row.record_hash) not in self._found_spent:
             return False
         try:
             signer = verify_check_response(body, self._logs.root).signer
@@ -152,6 +159,7 @@ class OnlineCheckTable:
             return False
         if signer.serial in self._logs.trust.revocations:
             return False
+        self._found_spent.discard((response.card, response.record_hash))
         self._decide(row or published, CheckDecision(response.verdict, response.allowed_minor))
         return True
 
@@ -184,6 +192,7 @@ class OnlineCheckTable:
             if row.approval is not None and row.approval.is_reissue:
                 decision = decide_reissue(cards, wristband, reserved_minor)
             else:
+                is_record_aborted = is_aborted(row.record_hash[:HASH_PREFIX_BYTES])
                 decision = decide_check(
                     row.record_hash,
                     self._record_balance_minor(row.record_hash, transactions),
@@ -192,11 +201,23 @@ class OnlineCheckTable:
                     is_reissued_twice=is_reissued_twice,
                     tap_minor_max=tap_minor_max,
                     reserved_minor=reserved_minor,
-                    is_aborted=is_aborted(row.record_hash[:HASH_PREFIX_BYTES]),
+                    is_aborted=is_record_aborted,
+                    outdated=self._outdated_verdict(row, account, cards, is_aborted=is_record_aborted),
                 )
             if decision is not None and _needs_update(row, decision):
                 decided = self._decide(row, decision)
                 reserved_minor += self._reserved_minor(decided, transactions)
+                if decision.verdict is CheckVerdict.SPENT:
+                    self._found_spent.add((wristband, row.record_hash))
+
+    def _outdated_verdict(
+        self, row: CheckRow, account: WristbandAccount, cards: Wristbands, *, is_aborted: bool
+    ) -> CheckVerdict | None:
+        # Loading the sightings reads all control logs, so do that only if a record may be allowed without its tap.
+        needs_sightings = is_aborted or account.adjustments or account.payouts
+        sighted = cards.seen_records(row.card) if needs_sightings else ()
+        read = partial(records_of, self._logs.tap)
+        return outdated_verdict(account, self._logs.corroborated_history(account), read, row.record_hash, sighted)
 
     def _reserved_minor(self, row: CheckRow, transactions: Sequence[Transaction]) -> int:
         approval = row.granted
@@ -266,5 +287,5 @@ def _needs_update(row: CheckRow, decision: CheckDecision) -> bool:
     if row.verdict is None:
         return True
     if decision.verdict is CheckVerdict.SPENT:
-        return False  # A tap has consumed the record, so the reader no longer needs a decision.
+        return False  # The wristband has moved on, so the reader no longer needs a decision.
     return decision != row.judgement

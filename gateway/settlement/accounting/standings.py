@@ -18,7 +18,6 @@ from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.outdated import derive_standing
-from mesh.payments.views.wristbands.uncorroborated import corroborated_history
 
 
 class LedgerStandings:
@@ -60,8 +59,7 @@ class LedgerStandings:
             blocking = [*blocking_conflicts(account)]
             if has_reissue(taps):
                 blocking += self._reissues.duplicates(wristband, self._accounts.account, self._accounts.transactions)
-            history = corroborated_history(account, lambda log: self._logs.contexts[log].is_revoked)
-            yield wristband, derive_standing(account, blocking, history, read)
+            yield wristband, derive_standing(account, blocking, self._logs.corroborated_history(account), read)
 
     def published_logs(self, serial: int) -> dict[bytes, int]:
         """Return the highest seq of each standings log of the service with this serial, by log id."""

@@ -7,7 +7,9 @@ from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.log_flags import is_standings_log
 from mesh.payments.entries.fields import BODY
 from mesh.payments.entries.standings import decode_standing_update
+from mesh.payments.views.device_views import DeviceViews
 from mesh.testing.virtual.authority import InMemorySigner
+from reader.tap.venue_views import VenueViews
 
 
 class Publisher:
@@ -46,3 +48,14 @@ def standings_logs(ledger, known=None):
             log = logs.setdefault(chain.log_id, StoredLog(chain.log_id))
             log.entries += chain.entries[len(log.entries) :]
     return logs
+
+
+def bar_with_updates_only(ledger, rng):
+    views, deliveries = DeviceViews(ledger.root), []
+    for log in standings_logs(ledger).values():
+        genesis = parse_genesis(log.entries[0], ledger.root)
+        views.fold(validate_batch(log.log_id, log.entries[:1]), genesis, None)
+        deliveries += [(validate_batch(log.log_id, [entry]), genesis) for entry in log.entries[1:]]
+    for batch, genesis in rng.sample(deliveries * 2, 2 * len(deliveries)):
+        views.fold(batch, genesis, None)
+    return VenueViews(views, bytes.hex)

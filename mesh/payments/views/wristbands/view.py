@@ -46,12 +46,13 @@ from mesh.payments.views.wristbands.claims import (
     signed_adjustments,
     signed_top_up_credits,
 )
-from mesh.payments.views.wristbands.decisions import blocking_conflicts, rejected_records
+from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.history import TapRecords
 from mesh.payments.views.wristbands.ingest import TapListener, WristbandIngest
 from mesh.payments.views.wristbands.opened_logs import OpenedLogs
 from mesh.payments.views.wristbands.packed_transactions import PACKED, canonical_form
 from mesh.payments.views.wristbands.payouts import EntryPosition, PayoutsView, in_doubt_minor, paid_out_minor
+from mesh.payments.views.wristbands.record_checks import find_evidence
 from mesh.payments.views.wristbands.reissues import (
     find_duplicate_reissues,
     find_predecessors,
@@ -437,18 +438,9 @@ class WristbandsView:
         `tap_id` is the caller's tap in progress. Its writes are ignored, so that a retry does not look like a clone.
         """
         account = self.account(card)
-        presented = record_hash[:16]
         # A stolen reader may have invented taps (spec/money.md, "Uncorroborated branches").
         others = [txn for txn in corroborated_history(account, self._logs.is_revoked) if txn.tap_id != tap_id]
-        consumed_by = next((txn for txn in others if txn.consumed == presented), None)
-        moved = next((txn for txn in others if txn.operation == MOVED_AWAY), None)
-        is_rejected = False
-        if account.decisions:
-            # A disputed copy is declined, and its taps do not count against the kept one (spec/money.md, "Decisions").
-            rejected = rejected_records(account)
-            is_rejected = presented in rejected or any(is_parent(parent, record) for record in rejected)
-            others = [txn for txn in others if txn.written not in rejected]
-        sibling = next((txn for txn in others if is_parent(parent, txn.consumed) and txn.written != presented), None)
+        consumed_by, sibling, moved, is_rejected = find_evidence(account, others, record_hash, parent)
         conflicts = tuple(self._conflict(old, branches) for old, branches in self._blocking(card, account))
         predecessors = self.predecessors(card)
         is_predecessor_paid_out = paid_before_reissue_minor(predecessors) > 0

@@ -8,6 +8,7 @@ from functools import partial
 import pytest
 
 from gateway.settlement.accounting import ingest
+from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.revocation import parse_revocation
 from mesh.limits import CHECK_TIMEOUT_S
@@ -250,6 +251,24 @@ def test_device_cannot_reserve_money_in_the_name_of_another(site, chip):
     a.is_online = False
     publish(site, Role.TILL, Kind.CHECK_REQUEST, CheckRequest(chip.card, approval.subject, Limit.CEILING).encode())
     assert not open_approvals(site)
+
+
+@ON_BOTH_STORES
+@pytest.mark.parametrize("is_released", [False, True])
+def test_restored_ledger_keeps_a_grant_whose_record_is_outdated_by_now(site, chip, is_released):
+    a, b = site.readers
+    approve_payout_and_cut_off(site, a, chip.clone())
+    beach = site.reader("beach")
+    beach.is_online = False
+    assert beach.pay(chip, 100) and b.perform(chip, Operation.TOP_UP, 1000)
+    site.sync()
+    if is_released:
+        a.cancel()
+    site.restart_ledger(is_lost=True)
+    for logs in ([a.log, b.log], [a.control], [site.gateway.log]):  # The request returns before its response.
+        site.ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
+    (check,) = site.ledger.answered(0, 9).questions
+    assert (check.granted is None) == is_released
 
 
 # -- Mixed versions ----------------------------------------------------------------------------------------------------

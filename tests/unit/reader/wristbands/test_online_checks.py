@@ -22,6 +22,7 @@ from mesh.payments.views.settlement.acknowledgements import AcknowledgementsView
 from mesh.payments.views.settlement.online_checks import OnlineChecksView
 from mesh.replication.trust import TrustView
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.histories.adjustments import fill
 from tests.support.rules import config_log
 
 
@@ -114,6 +115,40 @@ def test_a_clone_is_refused_and_so_is_an_older_state(office):
     clone.sell(office.other, 100)
     office.settle(office.other)
     assert office.verdict(newest) == (CheckVerdict.HELD, 0), "the approval is withdrawn"
+
+
+def test_earlier_response_stays_when_a_link_outdates_its_record(office):
+    office.settle(office.till)
+    record = office.check(office.band)
+    office.band.sell(office.other, 100)
+    office.band.top_up(office.till, 500)
+    office.settle(office.till)
+    assert office.verdict(record) == (CheckVerdict.ALLOWED, 2000)
+
+
+def test_waiting_check_is_refused_if_its_record_is_outdated_when_its_tap_arrives(office):
+    office.band.sell(office.bar, 100)
+    record = office.check(office.band)
+    office.band.sell(office.other, 100)
+    office.band.top_up(office.till, 500)
+    office.settle(office.till, office.bar)
+    assert office.verdict(record) == (CheckVerdict.SPENT, 0)
+
+
+def test_replaced_wristband_is_refused_whatever_record_it_shows(office):
+    Wristband(office.venue, 2).reissue(office.till, office.band, 2000)
+    office.band.sell(office.other, 100)
+    office.settle(office.till)
+    assert office.verdict(office.check(office.band)) == (CheckVerdict.SPENT, 0)
+
+
+def test_copy_whose_record_only_an_adjustment_names_is_refused(office):
+    copy, manager = office.band.clone(), LogWriter(office.venue.device("office", Role.MANAGER), Lane.CONTROL)
+    fill(manager, [copy.sell(office.other, 300)], wristband_minor=-300, sales_minor=300)
+    office.band.sell(office.other, 100)  # A stored tap with that seq would make the adjustment lapse.
+    office.band.sell(office.bar, 100)
+    office.settle(office.till, office.bar, manager)
+    assert office.verdict(office.check(copy)) == (CheckVerdict.SPENT, 0)
 
 
 def test_account_reissued_twice_is_blocked(office):

@@ -194,3 +194,65 @@ def test_bar_with_the_taps_applies_a_revocation_before_the_ledger_does(site, mai
 def test_updates_of_a_revoked_ledger_are_ignored(site, remote, chip, framed):
     site.revoke(site.service)
     assert presumed_verdict(remote, chip) is None
+
+
+# -- The online check of an outdated record ----------------------------------------------------------------------------
+
+
+@pytest.fixture
+def beach(site, chip):
+    """A bar whose sales never reach the ledger."""
+    beach = site.reader("beach")
+    site.sync(beach)
+    beach.is_online = False
+    return beach
+
+
+def tear_and_cancel(reader, chip):
+    reader.sale(100)
+    reader.hold(chip, away_after_write=True)
+    reader.cancel()
+
+
+@pytest.mark.parametrize("missing_sales", [1, 3])
+@pytest.mark.parametrize("operation", [Operation.SALE, Operation.REFUND, Operation.PAYOUT])
+def test_ledger_declines_a_copy_although_it_lacks_the_next_sale(
+    site, main, remote, chip, beach, operation, missing_sales
+):
+    copy = chip.clone()
+    for _ in range(missing_sales):
+        assert beach.pay(chip, 500)
+    assert main.perform(chip, Operation.TOP_UP, 5000)
+    settle(site, main, remote)
+    assert not remote.perform(copy, operation, 0 if operation is Operation.PAYOUT else 3000)
+    assert_declined_as_outdated(remote)
+    assert remote.pay(chip, 3000)
+
+
+@pytest.mark.parametrize("torn_sales", [1, 2])
+@pytest.mark.parametrize("place", ["here", "elsewhere"])
+def test_ledger_declines_a_copy_whose_record_only_an_abort_names(site, main, remote, chip, place, torn_sales):
+    bar, copy = remote if place == "here" else main, chip.clone()
+    for _ in range(torn_sales):
+        tear_and_cancel(bar, copy)
+    for _ in range(3):
+        assert main.pay(chip, 500)
+    settle(site, main, remote)
+    assert not remote.pay(copy, 500)
+    assert_declined_as_outdated(remote)
+    site.gateway.pull(remote.replica)
+    main.replica.pull(site.gateway)
+    assert main.pay_out(chip) == 3500, "the logged records cost the guest nothing"
+
+
+def test_ledger_approves_a_record_that_only_a_revoked_device_claims_to_have_consumed(site, main, remote, chip):
+    stolen = site.reader("stolen")
+    assert stolen.pay(chip.clone(), 500)
+    site.sync(stolen)
+    settle(site, main, remote)
+    site.publishes_standings = False
+    cutoff = stolen.log, stolen.log.head_seq
+    site.gateway.append(site.office, Kind.REVOCATION, site.world.venue.revocation(stolen.signer, cutoff))
+    settle(site, main, remote)
+    assert presumed_verdict(remote, chip) is CheckVerdict.SPENT
+    assert bool(remote.pay(chip, 500)) == remote.is_online
