@@ -7,14 +7,16 @@ the debits of every copy that this reader has served or heard of.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from itertools import pairwise
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
-from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
+from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, is_parent, reader_field, record_hash
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.carry import has_reissue
+from mesh.payments.views.wristbands.gap_search import HistoryGap
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.view import WristbandsView
 from reader.wristbands.unlogged_records import balance_at_reader
@@ -125,7 +127,39 @@ def is_excess_suspect(cards: WristbandsView, presented: WristbandRecord) -> bool
     posted = {txn.written for txn in account.counted}
     posted |= {signed.body.subject for signed in account.adjustments if signed.body.wristband_minor > 0}
     has_invalid_credit = any(txn.delta_minor > 0 and txn.written not in posted for txn in account.uncounted)
-    return has_invalid_credit or cards.has_aborted_credit(presented.card) or not fits_history(cards, presented)
+    return has_invalid_credit or not fits_history(cards, presented) or _may_show_aborted_credit(cards, presented)
+
+
+def _may_show_aborted_credit(cards: WristbandsView, presented: WristbandRecord) -> bool:
+    """Return True if a credit of this wristband was aborted, and its history does not rule out such money.
+
+    The venue has returned an aborted credit, but a copy may show it. Each partition that does not know of the abort
+    lets that copy spend the ceiling. `tapmesh exposure` leaves out one partition, so that of the aborting device must
+    accept no such credit, not even another till's. It has all of that device's entries, and so loses nothing if only
+    the unlogged credits of that device are believed.
+
+    Suppose that a till aborts a top-up of 20.00, and later takes 50.00. A cut-off bar that knows only of the abort
+    accepts the 50.00 if it sees that this till wrote them onto a known record. It does not if another till wrote them.
+    """
+    aborters = cards.credits_aborted_by(presented.card)
+    if not aborters:
+        return False
+    for gap in balance_at_reader(cards, presented).gaps:
+        if not gap.is_change_exact:
+            return True
+        if gap.change_minor <= 0:
+            continue
+        if gap.writes > 1 or gap.is_aborted:  # A longer gap may hide the aborted write.
+            return True
+        if not all(_is_written_by(gap, aborter, presented.version) for aborter in aborters):
+            return True
+    return False
+
+
+def _is_written_by(gap: HistoryGap, key_id: bytes, version: int) -> bool:
+    """Test who made a gap's last write. If only the next tap shows that record, its hash is the only evidence."""
+    candidate = replace(decode_record(gap.data), reader=reader_field(version, key_id), version=version)
+    return record_hash(candidate.encode()).startswith(gap.record.hash)
 
 
 def fits_history(cards: WristbandsView, presented: WristbandRecord) -> bool:

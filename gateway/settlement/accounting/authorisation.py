@@ -101,26 +101,26 @@ def decide_check(
     account: WristbandAccount,
     *,
     has_gaps: bool,
-    is_reissued_twice: bool = False,
     tap_minor_max: int = AMOUNT_MINOR_MAX,
     reserved_minor: int = 0,
     is_aborted: bool = False,
-    outdated: CheckVerdict | None = None,
+    refusal: CheckVerdict | None = None,
 ) -> CheckDecision | None:
     """Apply the table in the module docstring (spec/check.md). Return None if the check is undecided.
 
     `tap_minor_max` enforces the caps on older tills that do not know them, so that a balance forged by a stolen till
-    cannot be paid out at once. `reserved_minor` is the sum of the wristband's open approvals. `outdated` is the
-    record's :func:`mesh.payments.views.wristbands.record_checks.outdated_verdict`.
+    cannot be paid out at once. `reserved_minor` is the sum of the wristband's open approvals. `refusal` is HELD
+    if an account was reissued both to it and to another, and otherwise the record's
+    :func:`mesh.payments.views.wristbands.record_checks.outdated_verdict`.
 
     Suppose that a record shows 50.00, its account has 30.00, and 12.00 is reserved. If the history has a gap, the check
     is undecided, because a top-up of 20.00 may be missing. Otherwise it allows 18.00.
     """
     presented = record_hash[:HASH_PREFIX_BYTES]
-    if blocking_conflicts(account) or is_reissued_twice:
+    if blocking_conflicts(account):
         return CheckDecision(CheckVerdict.HELD)
-    if outdated is not None:  # This precedes every ALLOWED, because even one with nothing grants a credit.
-        return CheckDecision(outdated)
+    if refusal is not None:  # This precedes every ALLOWED, because even one with nothing grants a credit.
+        return CheckDecision(refusal)
     if paid_out_minor(account.payouts):
         return _NOTHING_ALLOWED
     is_explained = is_aborted or _is_settled(presented, account) or _has_valid_writer(presented, account)

@@ -193,16 +193,16 @@ class OnlineCheckTable:
                 decision = decide_reissue(cards, wristband, reserved_minor)
             else:
                 is_record_aborted = is_aborted(row.record_hash[:HASH_PREFIX_BYTES])
+                outdated = self._outdated_verdict(row, account, cards, is_aborted=is_record_aborted)
                 decision = decide_check(
                     row.record_hash,
                     self._record_balance_minor(row.record_hash, transactions),
                     account,
                     has_gaps=has_gaps,
-                    is_reissued_twice=is_reissued_twice,
                     tap_minor_max=tap_minor_max,
                     reserved_minor=reserved_minor,
                     is_aborted=is_record_aborted,
-                    outdated=self._outdated_verdict(row, account, cards, is_aborted=is_record_aborted),
+                    refusal=CheckVerdict.HELD if is_reissued_twice else outdated,
                 )
             if decision is not None and _needs_update(row, decision):
                 decided = self._decide(row, decision)

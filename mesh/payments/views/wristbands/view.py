@@ -503,7 +503,12 @@ class WristbandsView:
 
     def has_aborted_credit(self, card: bytes) -> bool:
         """Return True if a trusted device aborted a torn credit of this wristband, which a copy may still show."""
-        return not all(map(self._logs.is_untrusted, self._state.aborted_credits.get(card) or ()))
+        return bool(self.credits_aborted_by(card))
+
+    def credits_aborted_by(self, card: bytes) -> set[bytes]:
+        """Return the key ids of the trusted devices that have aborted a torn credit of this wristband."""
+        aborts = self._state.aborted_credits.get(card) or ()
+        return {self._logs.by_number[abort.log].author.key_id for abort in aborts if not self._logs.is_untrusted(abort)}
 
     def counted(self) -> set[Transaction]:
         """Return the valid transactions of all wristbands, for example to preview the effect of a revocation."""

@@ -121,7 +121,7 @@ def test_online_checks_approve_nothing_that_was_or_may_have_been_paid_out():
     cards, card = scene.replica().views.cards, scene.guest.card
     record = record_hash(scene.guest.sealed[:RECORD_BYTES])
     assert decide_check(record, 8000, cards.account(card), has_gaps=True) == decide_reissue(cards, card, 0) == nothing
-    outdated = decide_check(record, 8000, cards.account(card), has_gaps=True, outdated=CheckVerdict.SPENT)
+    outdated = decide_check(record, 8000, cards.account(card), has_gaps=True, refusal=CheckVerdict.SPENT)
     assert outdated == CheckDecision(CheckVerdict.SPENT), "ALLOWED with nothing would grant a credit"
     scene.revoke_deputy(0)
     assert decide_reissue(scene.replica().views.cards, card, 0) == nothing
