@@ -265,7 +265,8 @@ def test_restored_ledger_keeps_a_grant_whose_record_is_outdated_by_now(site, chi
     if is_released:
         a.cancel()
     site.restart_ledger(is_lost=True)
-    for logs in ([a.log, b.log], [a.control], [site.gateway.log]):  # The request returns before its response.
+    # The request returns before its response.
+    for logs in ([site.config, a.log, b.log], [a.control], [site.gateway.log]):
         site.ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
     (check,) = site.ledger.answered(0, 9).questions
     assert (check.granted is None) == is_released
