@@ -155,7 +155,7 @@ def test_two_zones_accept_each_others_top_up_while_both_are_still_torn(site):
 
 @pytest.mark.parametrize("seed", seed_sweep(range(400), quick=2, in_ci=10))
 def test_copies_with_cancelled_credits_take_at_most_the_exposure(site, seed):
-    """Two zones, each with a till and a bar that are in sync, are cut off at some time. The thief keeps every record."""
+    """Two zones, each with a till and a bar in sync, are cut off at some time. The thief keeps every record."""
     rng = random.Random(seed)
     zones = [(site.reader(f"till {name}"), site.reader(f"bar {name}", Role.READER)) for name in "AB"]
     paid_minor, taken_minor = rng.choice([1, 5, 5, 3_00]), 0
