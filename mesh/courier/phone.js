@@ -151,8 +151,8 @@ const byOrder = (a, b) => a.order[0] - b.order[0] || a.order[1] - b.order[1] || 
 // Runs the queued transfers in one direction, and returns the number that succeeded.
 async function runTransfers(direction, transfer) {
   let count = 0;
+  if (transfers[0]?.direction === direction) render();
   while (transfers[0]?.direction === direction) {
-    render();
     const chunk = transfers[0];
     try {
       count += await transfer(chunk);
@@ -162,6 +162,7 @@ async function runTransfers(direction, transfer) {
       else await mark(chunk.name, { locked: false }); // A failed download is offered again later.
     }
     transfers.shift();
+    renderProgress();
   }
   return count;
 }

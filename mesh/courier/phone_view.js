@@ -73,6 +73,17 @@ function render() {
   renderDetails();
 }
 
+const PROGRESS_INTERVAL_MS = 500;
+let progressTimer = 0;
+
+// Rendering sums up every chunk. On a full phone that takes longer than a transfer, so it cannot follow each one.
+function renderProgress() {
+  progressTimer ||= setTimeout(() => {
+    progressTimer = 0;
+    render();
+  }, PROGRESS_INTERVAL_MS);
+}
+
 function fillTable(selector, headings, lines) {
   const row = (cell, texts) => {
     const tableRow = document.createElement("tr");
