@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
 from mesh.core.chain import split_batch
-from mesh.core.entry import entry_id
+from mesh.core.entry import decode_entry, entry_id
 from mesh.core.kinds import Lane
 from mesh.courier.parcels import TIP_BYTES, ChunkName
 from mesh.courier.policy import Amount
@@ -44,6 +44,7 @@ class ChunkIndex:
     def __init__(self, amount_at_risk: Callable[[Sequence[bytes]], Amount] = lambda entries: Amount()) -> None:
         self._amount_at_risk = amount_at_risk
         self._chunks: dict[tuple[bytes, bytes, Segment], Chunk] = {}
+        self._times_ms: dict[tuple[bytes, bytes, int], int] = {}
         self._found: dict[ChunkName, None] = {}
         """Names whose last entry is stored."""
         self._received: dict[ChunkName, None] = {}
@@ -63,6 +64,15 @@ class ChunkIndex:
             _remember(self._chunks, (*key[:2], Segment(segment.branch, name.first_seq, name.last_seq)), chunk)
             _remember(self._found, name, None)
         return chunk
+
+    def time_at(self, stores: Stores, log: LogState, branch: int, seq: int) -> int:
+        """Return an entry's timestamp, or that of the genesis if its branch has been merged into another."""
+        key = log.log_id, log.branches[branch].prev, seq
+        time_ms = self._times_ms.get(key)
+        if time_ms is None:
+            time_ms = decode_entry(_entry_at(stores, log, branch, seq) or log.genesis.entry).time_ms
+            _remember(self._times_ms, key, time_ms)
+        return time_ms
 
     def shorten(self, stores: Stores, log: LogState, chunk: Chunk, bytes_max: int) -> Chunk:
         """Return the beginning of a chunk that fits into `bytes_max`, but at least its first entry."""
@@ -165,8 +175,13 @@ def _branches_at(log: LogState, seq: int) -> list[Branch]:
 def _id_at(stores: Stores, log: LogState, branch: Branch, seq: int) -> bytes:
     if seq == branch.head.seq:
         return branch.head.id
-    batch = stores(log.log_id).read_batch(log.log_id, Segment(branch.number, seq, seq))
-    return b"" if batch is None else entry_id(split_batch(batch.count, batch.blob)[0])
+    entry = _entry_at(stores, log, branch.number, seq)
+    return b"" if entry is None else entry_id(entry)
+
+
+def _entry_at(stores: Stores, log: LogState, branch: int, seq: int) -> bytes | None:
+    batch = stores(log.log_id).read_batch(log.log_id, Segment(branch, seq, seq))
+    return None if batch is None else split_batch(batch.count, batch.blob)[0]
 
 
 def _remember(cache: dict[Any, Any], key: object, value: object, size_max: int = _CACHED_MAX) -> None:

@@ -9,12 +9,13 @@ from typing import Final
 
 from mesh.core.entry import verify_signature
 from mesh.core.kinds import Lane
+from mesh.courier.ages import EntryAges
 from mesh.courier.capacity import fill_in_order, select_chunks
 from mesh.courier.chunk_index import Chunk, ChunkIndex, Stores
 from mesh.courier.load import LOAD_BYTES_MAX, Load
 from mesh.courier.parcels import ChunkName
 from mesh.courier.policy import Amount, Keys
-from mesh.courier.snapshot import Snapshot, Tier, is_key_range, is_settled
+from mesh.courier.snapshot import UNSETTLED_TIERS, Snapshot, Tier, is_key_range, is_settled
 from mesh.courier.summaries import Destination, Frontiers, Summary
 from mesh.errors import PeerError
 from mesh.replication.events import BatchImported
@@ -50,6 +51,8 @@ class DeviceState:
     has_rotated: bool
     keeps_order: bool = False
     """If True, a full phone takes fewer chunks instead of dropping any that it has yet to deliver."""
+    silence_ms: Mapping[int, int] = field(default_factory=dict)
+    """How long each author has not been heard, by serial, as far as that is known."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +101,7 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
         logs,
         index,
         stores,
+        EntryAges(logs, index, stores, device.silence_ms),
         carried=carried,
         stored=stored,
         budget_bytes=phone.budget_bytes,
@@ -107,7 +111,7 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
         load.fill(*_destinations(device, phone, index, stores), offer_keys=device.has_rotated)
     # Until all summaries have arrived, the device cannot tell which of the less urgent chunks are needed.
     is_informed = all(summary.text is not None for summary in phone.summaries)
-    downloads = [(tier, chunk) for tier, chunk in load.downloads if is_informed or tier <= Tier.UNSETTLED]
+    downloads = [(tier, chunk) for tier, chunk in load.downloads if is_informed or tier <= Tier.RECENT]
     unneeded = stored - load.selected.keys() if is_informed and device.can_encrypt else set()
     if device.keeps_order:
         kept = fill_in_order(carried - unneeded, downloads)
@@ -221,7 +225,7 @@ def _describe_downloads(
         settled_minor = settled.total if is_open else 0
         replaced = replaces.get(chunk.name, ())  # A shortened chunk replaces nothing.
         offers.append(Offer(chunk, settled + unsettled, tier, is_open, replaced, settled_minor))
-        if tier in (Tier.NEWEST_TAPS, Tier.UNSETTLED):
+        if tier in UNSETTLED_TIERS:
             open_minor[chunk.name.log_id] += unsettled.total
     return sorted(offers, key=lambda offer: (offer.rank, -open_minor[offer.chunk.name.log_id] * offer.is_open))
 

@@ -4,6 +4,10 @@ The tiers (:mod:`mesh.courier.priorities`) are filled in order. Each first takes
 room, so that a long backlog cannot starve the tiers below it; a second pass hands out the rest. Within a tier,
 destinations get equal shares of bytes, and so do the authors within a destination's share.
 
+One load serves both the ledger, which needs the oldest unsettled money, and zones without one, which need the newest.
+So the oldest gets `OLDEST_SHARE` of a tier's room, and the rest goes by age, so that a busy bar is covered as far back
+as a quiet one. Of 20 MB, that is about 5 MB and 11 MB. An hour at three sales a second has 8 MB.
+
 A chunk that the phone already has counts like a new one. The load is therefore bounded, and planning it reads no more
 than the budget.
 """
@@ -12,35 +16,51 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain
 from typing import Final, TypeAlias
 
+from mesh.courier.ages import EntryAges
 from mesh.courier.chunk_index import Chunk, ChunkIndex, Stores
 from mesh.courier.parcels import ChunkName
 from mesh.courier.priorities import CELL_ENTRIES, Queue, queues_by_tier
-from mesh.courier.snapshot import LogSnapshot, Snapshot, Tier, is_key_range
+from mesh.courier.snapshot import UNSETTLED_TIERS, LogSnapshot, Snapshot, Tier, is_key_range
 from mesh.courier.summaries import Destination
 from mesh.limits import PARCELS_PER_PHONE_MAX
 from mesh.replication.frontier import Segment
 
 LOAD_BYTES_MAX: Final = 20_000_000
 TIER_SHARE: Final = 0.75
+OLDEST_SHARE: Final = 1 / 3
+"""On a walk, unsettled money that goes oldest first gets this much of what another tier would."""
 STANDINGS_SHARE: Final = 0.05
 """At most this much of the budget goes to standing updates before money. For a walk, that is hours of them."""
 SPARE_SHARE: Final = 1 / 3
 """Once the needs of another zone are known, at most this much of the budget goes to guesses."""
+_AUTHOR_BYTES_PER_S_MAX: Final = 2500
+"""The rate of the whole reference event. Faster sales count as older, so false timestamps cannot claim all the room."""
 _SHORT_ENTRIES: Final = 32
 """A shorter chunk is replaced when its log grows, and so is one that is less than twice as long as the new entries."""
 _BULK_TIERS: Final = (Tier.NEWEST_TAPS, Tier.UNSETTLED, Tier.TELEMETRY, Tier.TAPS, Tier.SUSPECT)
-_REMOTE_ORDER: Final = (*(tier for tier in Tier if tier not in _BULK_TIERS), *_BULK_TIERS)
-"""A festival can sell faster than a slow link carries, and that must not hold up acknowledgements or online checks."""
-_SPARE_TIERS: Final = tuple(tier for tier in Tier if tier > Tier.UNSETTLED and tier is not Tier.OLDER_STANDINGS)
+_REMOTE_ORDER: Final = (*(tier for tier in Tier if tier not in (*_BULK_TIERS, Tier.RECENT)), *_BULK_TIERS)
+"""A festival can sell faster than a slow link carries, and that must not hold up acknowledgements or online checks.
+
+One end of such a link is a gateway, so the oldest unsettled money does not share its room with the recent.
+"""
+_SPARE_TIERS: Final = tuple(tier for tier in Tier if tier > Tier.RECENT and tier is not Tier.OLDER_STANDINGS)
 """Most zones have the history of the standing updates, so it is the last guess, made only if no zone is known."""
 
 _Steps: TypeAlias = Iterator[int]
 """Adds one chunk to the load in each step, and yields the bytes that it took."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Stage:
+    """The steps of one tier. It gets `weight` times the share of a pass."""
+
+    steps: _Steps
+    weight: float = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +82,7 @@ class Load:
         logs: Snapshot,
         index: ChunkIndex,
         stores: Stores,
+        ages: EntryAges,
         *,
         carried: Collection[ChunkName],
         stored: Collection[ChunkName],
@@ -76,7 +97,7 @@ class Load:
         """The carried chunks that each download makes redundant."""
         self.leaves_unsettled = False
         """True if unsettled money did not fit."""
-        self._logs, self._index, self._stores = logs, index, stores
+        self._logs, self._index, self._stores, self._ages = logs, index, stores, ages
         self._carried, self._stored = carried, stored
         self._is_remote = is_remote
         self._room_bytes = budget_bytes
@@ -97,12 +118,13 @@ class Load:
         """Select the load. The needs of `others` rank below those of `known`, in the tiers after unsettled money."""
         first, second = ([queues_by_tier(self._logs, each) for each in group] for group in (known, others))
         key_recipients = [*known, *others] if offer_keys else []
-        stages: list[_Steps] = []
+        stages: list[_Stage] = []
         for tier in _REMOTE_ORDER if self._is_remote else Tier:
-            destinations = first + second if tier <= Tier.UNSETTLED else first
-            stages.append(chain(self._add_key_chunks(tier, key_recipients), self._add_tier(tier, destinations)))
+            destinations = first + second if tier <= Tier.RECENT else first
+            steps = chain(self._add_key_chunks(tier, key_recipients), self._add_tier(tier, destinations))
+            stages.append(_Stage(steps, OLDEST_SHARE if self._is_rationed(tier) else 1.0))
         spare_tiers = _SPARE_TIERS if known else (*_SPARE_TIERS, Tier.OLDER_STANDINGS)
-        spare_stages = [self._add_tier(tier, second) for tier in spare_tiers]
+        spare_stages = [_Stage(self._add_tier(tier, second)) for tier in spare_tiers]
         self._run(stages, TIER_SHARE)
         withheld = max(0, self._room_bytes - self._spare_bytes_max) if known else 0
         self._room_bytes -= withheld
@@ -112,11 +134,14 @@ class Load:
         self._run(stages, 1.0)
         self.downloads.sort(key=lambda download: self._ranks[download[1].name])
 
-    def _run(self, stages: Sequence[_Steps], share: float, first_rank: int = 0) -> None:
+    def _is_rationed(self, tier: Tier) -> bool:
+        return tier is Tier.UNSETTLED and not self._is_remote
+
+    def _run(self, stages: Sequence[_Stage], share: float, first_rank: int = 0) -> None:
         """Let each stage in turn take `share` of the remaining room."""
         for rank, stage in enumerate(stages, first_rank):
-            reserved, earlier = self._room_bytes * (1 - share), len(self.downloads)
-            while self._room_bytes >= reserved and next(stage, None) is not None:
+            reserved, earlier = self._room_bytes * (1 - share * stage.weight), len(self.downloads)
+            while self._room_bytes >= reserved and next(stage.steps, None) is not None:
                 pass
             self._ranks.update((chunk.name, rank) for _, chunk in self.downloads[earlier:])
 
@@ -135,14 +160,58 @@ class Load:
                     yield chunk.size_bytes
 
     def _add_tier(self, tier: Tier, destinations: Sequence[dict[Tier, list[Queue]]]) -> _Steps:
-        steps = _fair_share(_fair_share(self._add_ranges(tier, queue) for queue in each[tier]) for each in destinations)
+        steps = _fair_share(self._add_authors(tier, each[tier]) for each in destinations)
         return _until_taken(steps, self._standings_bytes_max) if tier is Tier.STANDINGS else steps
+
+    def _add_authors(self, tier: Tier, queues: Sequence[Queue]) -> _Steps:
+        if tier is Tier.RECENT:
+            return self._add_by_age(queues)
+        if self._is_rationed(tier):
+            queues = self._sort_by_wait(queues)
+        return _fair_share(self._add_ranges(tier, queue) for queue in queues)
+
+    def _sort_by_wait(self, queues: Iterable[Queue]) -> list[Queue]:
+        """Put the queue with the earliest entry first. The room may end before all have had a turn on this trip."""
+        dated: list[tuple[int, Queue]] = []
+        for queue in queues:
+            if (first := next(queue, None)) is not None:
+                log, segment = first
+                time_ms = self._index.time_at(self._stores, log.state, segment.branch, segment.first_seq)
+                dated.append((time_ms, chain([first], queue)))
+        return [queue for _, queue in sorted(dated, key=lambda item: item[0])]
+
+    def _add_by_age(self, queues: Sequence[Queue]) -> _Steps:
+        """Cover the youngest of the queues' next ranges, again and again. A queue ends when a chunk does not fit."""
+        heap: list[tuple[float, int, LogSnapshot, Segment]] = []
+        taken_bytes = [0] * len(queues)
+
+        def push(number: int, log: LogSnapshot, segment: Segment) -> None:
+            age_s = max(self._ages.age_s(log, segment), taken_bytes[number] / _AUTHOR_BYTES_PER_S_MAX)
+            heapq.heappush(heap, (age_s, number, log, segment))
+
+        for number, queue in enumerate(queues):
+            if following := next(queue, None):
+                push(number, *following)
+        while heap:
+            _, number, log, segment = heapq.heappop(heap)
+            room_before = self._room_bytes
+            last_seq = self._cover(Tier.RECENT, log, segment)
+            if last_seq is None:
+                self.leaves_unsettled = True
+                continue
+            size_bytes = room_before - self._room_bytes
+            taken_bytes[number] += size_bytes
+            if last_seq < segment.last_seq:
+                push(number, log, replace(segment, first_seq=last_seq + 1))
+            elif following := next(queues[number], None):
+                push(number, *following)
+            yield size_bytes
 
     def _add_ranges(self, tier: Tier, queue: Queue) -> _Steps:
         """Cover a queue's ranges with carried or new chunks, until one does not fit."""
         for log, segment in queue:
             seq = segment.first_seq
-            is_unsettled = tier in (Tier.NEWEST_TAPS, Tier.UNSETTLED) and segment.last_seq > log.settled_seq
+            is_unsettled = tier in UNSETTLED_TIERS and segment.last_seq > log.settled_seq
             while seq <= segment.last_seq:
                 room_before = self._room_bytes
                 last_seq = self._cover(tier, log, Segment(segment.branch, seq, segment.last_seq))

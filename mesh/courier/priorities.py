@@ -3,8 +3,9 @@
 A range of a log travels in the first :class:`Tier` that has it. Within a tier, each author has a queue of ranges:
 
 * Every register's newest entries go before any register's history, even if no ledger has settled anything.
-* Other unsettled money goes oldest first, because the ledger acknowledges a log from its beginning.
-* So do logs to which the policy gives an `order`.
+* Other unsettled money is queued from both ends. The ledger acknowledges a log only from its beginning, but a zone that
+  has no ledger needs the end to expose clones. :mod:`mesh.courier.load` divides the room between the two.
+* Logs to which the policy gives an `order` go oldest first.
 * Everything else goes newest first: recent taps expose clones, and recent acknowledgements supersede older ones. The
   destination stores such a range as a detached segment, which later visits extend backwards until the gap closes.
 * A node keeps only a few branches of a log. Once the destination has `DETACHED_MAX` detached segments, its gaps are
@@ -27,6 +28,8 @@ CELL_ENTRIES: Final = 128
 """No range crosses a multiple of this seq, so that different devices cut a log at the same places."""
 STANDINGS_CELL_ENTRIES: Final = 16
 """A standing update can have kilobytes, and a check cannot overtake a chunk that is on its way."""
+RECENT_CELL_ENTRIES: Final = 32
+"""Among 200 registers, `CELL_ENTRIES` are an hour of each one's sales, which is too coarse to pick the last hour."""
 NEWEST_ENTRIES: Final = 8
 """At least this many of a register's entries are its newest: four sales. They begin at a multiple of this seq."""
 DETACHED_MAX: Final = BRANCHES_PER_LOG_MAX // 2
@@ -77,7 +80,7 @@ class _Needs:
             if last_seq >= self._first_newest_seq(log):
                 yield Tier.NEWEST_TAPS
             if last_seq > log.settled_seq:
-                yield Tier.UNSETTLED
+                yield from (Tier.UNSETTLED, Tier.RECENT)
 
     def _gaps(self, log: LogSnapshot) -> list[Segment]:
         """Return the log's gaps, newest first."""
@@ -126,6 +129,8 @@ class _Needs:
                 return _cells(gaps[:1])
             case Tier.UNSETTLED:
                 return _cells(_from_seq(reversed(gaps), log.settled_seq + 1))
+            case Tier.RECENT:
+                return _cells(_from_seq(gaps, log.settled_seq + 1), backwards=room > 0, size=RECENT_CELL_ENTRIES)
             case Tier.TAPS:
                 settled = (Segment(gap.branch, gap.first_seq, min(gap.last_seq, log.settled_seq)) for gap in gaps)
                 return _cells(settled, backwards=room > 0)

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum, auto
 from itertools import pairwise
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from mesh.courier.parcels import ChunkName
 from mesh.replication.frontier import LogState, Segment
@@ -24,6 +24,9 @@ class Tier(IntEnum):
     NEWEST_TAPS = auto()
     """The last few entries of each register's money, whether settled or not."""
     UNSETTLED = auto()
+    """Unsettled money, oldest first, up to a share of the room."""
+    RECENT = auto()
+    """The remaining unsettled money, newest first."""
     BACKLOG = auto()
     """Entries that no ledger acknowledges, and that must arrive in the order written."""
     CONFIGURATION = auto()
@@ -36,6 +39,10 @@ class Tier(IntEnum):
     TELEMETRY = auto()
     SUSPECT = auto()
     """All logs of revoked and over-quota authors."""
+
+
+UNSETTLED_TIERS: Final = (Tier.NEWEST_TAPS, Tier.UNSETTLED, Tier.RECENT)
+"""The tiers in which unsettled money travels, unless it is urgent or suspect."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -83,6 +83,16 @@ def test_page_keeps_the_devices_order_between_zones_and_after_a_reload(page, tmp
     assert shown(page, picture)[0] == f"{Courier.GO_TO} forest"
 
 
+def test_page_leaves_a_gateway_that_is_off_for_a_zone_whose_time_has_come(page, tmp_path):
+    stops = [stop("forest", "waiting", wait_ms=300_000), stop(None, "sales")]
+    page.run(f"adoptDirections({json.dumps({'errands': [], 'stops': stops})}, 'Main Bar')")
+    page.run(f"carried.set('sales', {json.dumps(SALES)})")
+    assert shown(page, tmp_path / "gateway.png")[0] == Courier.GO_TO_ANY_GATEWAY
+    page.run("route.plannedAt -= 300000")
+    assert shown(page, tmp_path / "zone.png")[:2] == [f"{Courier.GO_TO} forest", "29.50"]
+    assert later_stops(page) == ["a gateway"]
+
+
 @pytest.mark.parametrize(("language", "headline"), [("en", Courier.ARRIVED), ("de", "ANGEKOMMEN"), ("fr", "ARRIVÉ")])
 def test_no_state_is_clipped_in_any_language(browser, tmp_path, language, headline):
     page, found = open_courier_page(browser, tmp_path, language), []

@@ -3,6 +3,8 @@
 Urgent updates go first, then the phone's sales, then lists, and then the place that has waited longest. A place's wait
 starts again when this phone visits or skips it, and when another phone is sent there. So no place starves the others,
 even if it is dead or its clock is wrong.
+
+A gateway that may be off does not keep a courier from the zones: without a ledger, only phones expose copies there.
 """
 
 from __future__ import annotations
@@ -57,6 +59,10 @@ class Survey:
     """The zones with a bar. Any other may be a rented server, where nobody can walk."""
     last_relayed: Sequence[DeviceCertificate]
     """The access points elsewhere that had a relaying phone when they were last heard, however long ago."""
+    is_gateway_lost: bool
+    """True if the devices that should reach the ledger were last heard by a peer that has since lost its link."""
+    silence_ms: Mapping[int, int]
+    """How long each device has not been heard, if it has had a peer. Otherwise its clock may just be slow."""
 
     @property
     def delivery_points(self) -> list[DeviceCertificate]:
@@ -123,7 +129,20 @@ def survey_venue(
     bar_zones = {zones[device.serial] for device in devices if device.roles & SELLING and device.serial in zones}
     relayed = {serial for serial, log in liveness.newest.items() if log.newest.is_relayed} - network.local
     last_relayed = [device for device in access_points if device.serial in relayed]
-    return Survey(network, stops, undelivered, access_points, visits, bar_zones, last_relayed)
+    is_lost = _is_gateway_lost(network, liveness)
+    witnessed = (serial for serial in network.heard_ms if liveness.of(serial).last_peer is not None)
+    silence_ms = {serial: observer.now_ms - network.heard_ms[serial] for serial in witnessed}
+    return Survey(network, stops, undelivered, access_points, visits, bar_zones, last_relayed, is_lost, silence_ms)
+
+
+def _is_gateway_lost(network: Network, liveness: Liveness) -> bool:
+    """Silence alone proves nothing: a zone that depends on couriers never hears the gateway in time."""
+    evidence = [liveness.of(serial) for serial in network.connected]
+    if any(device.is_active for device in evidence):
+        return False
+    heard_ms = network.last_contact_ms(network.connected) or 0
+    last_links = (device.last_peer for device in evidence if device.last_peer is not None)
+    return any(peer.serial not in network.connected and heard_ms <= time_ms + GRACE_MS for peer, time_ms in last_links)
 
 
 def limit_to_zone(survey: Survey, zone: str) -> Survey:
@@ -163,17 +182,22 @@ class Dispatcher:
         """Return the directions of a phone that carries unsettled sales of the serials in `unsettled`."""
         now_ms = survey.network.observer.now_ms
         directions = [direction for stop in survey.stops for direction in _to_stop(survey, stop, unsettled)]
-        directions += _to_ledger(survey, frozenset(unsettled) - survey.network.connected)
+        ways = _to_ledger(survey, frozenset(unsettled) - survey.network.connected)
+        postponed = [way for way in ways if _must_wait(way, survey, directions)]
+        directions += ways
         self._forget_finished(directions, now_ms)
         rivals = list(self._find_rivals(phone))
         # Phones that start at different devices break ties differently.
         directions.sort(key=lambda direction: hashlib.sha256(phone + repr(direction.place).encode()).digest())
         directions.sort(key=lambda direction: _rank(direction, rivals, now_ms))
+        # After even the stops that are not ready, because the page keeps this order when it is out of range.
+        directions.sort(key=lambda direction: direction in postponed)
         own = self._assignments.get(phone)
-        if not directions or directions[0].ready_ms > now_ms:
+        shown = next((direction for direction in directions if direction.ready_ms <= now_ms), None)
+        if shown is None:
             self._assignments.pop(phone, None)
-        elif own is None or not own.direction.covers(directions[0]):
-            put_newest(self._assignments, phone, _Assignment(directions[0], now_ms), CARRYING_PHONES_MAX)
+        elif own is None or not own.direction.covers(shown):
+            put_newest(self._assignments, phone, _Assignment(shown, now_ms), CARRYING_PHONES_MAX)
         return directions
 
     def _forget_finished(self, directions: Iterable[Direction], now_ms: int) -> None:
@@ -249,6 +273,19 @@ def _to_ledger(survey: Survey, sales: frozenset[int]) -> list[Direction]:
     # The most recent report of an uplink is the most likely to still be true.
     best = min(ways, key=lambda way: (way.skipped_ms or 0, -(way.heard_ms or 0)))
     return [replace(best, sales=sales) if sales else _as_round(best, None, now_ms)]
+
+
+def _must_wait(way: Direction, survey: Survey, others: Iterable[Direction]) -> bool:
+    """Return True if the way to the ledger goes after all other stops.
+
+    A gateway that was lost may only be on another network, and one without a known place may be unheard. So either is
+    still tried while no zone is overdue. If it is both, the courier would have nowhere to look.
+    """
+    is_unlocated = way.zone is None
+    if survey.is_gateway_lost and is_unlocated:
+        return True
+    is_zone_overdue = any(other.reason is Reason.OVERDUE and other.skipped_ms is None for other in others)
+    return is_zone_overdue and (survey.is_gateway_lost or is_unlocated)
 
 
 def _guess_way(survey: Survey) -> Direction:

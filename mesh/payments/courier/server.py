@@ -182,7 +182,8 @@ class PhoneServer(Endpoints):
             visits = [*visits, Visit(device.node.zone, device.certificate.name)]
         survey = await self._survey(visits)
         logs = prioritise(await self.chunks.snapshot(), list_errands(survey, urgent=True))
-        plan, transfers = await self._plan_transfers(self._device_state(logs), request)
+        state = replace(self._device_state(logs), silence_ms=survey.silence_ms)
+        plan, transfers = await self._plan_transfers(state, request)
         known = (name for name in request.names if name.log_id in logs)
         money = {name for name in known if logs[name.log_id].state.genesis.lane is Lane.MONEY}
         if money and not request.is_remote:

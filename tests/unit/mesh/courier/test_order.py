@@ -7,7 +7,7 @@ from mesh.core.log_flags import LogFlag
 from mesh.courier.chunk_source import ChunkSource
 from mesh.courier.exchange import DeviceState, Inventory
 from mesh.courier.load import STANDINGS_SHARE
-from mesh.courier.priorities import DETACHED_MAX, NEWEST_ENTRIES, STANDINGS_CELL_ENTRIES
+from mesh.courier.priorities import CELL_ENTRIES, DETACHED_MAX, NEWEST_ENTRIES, STANDINGS_CELL_ENTRIES
 from mesh.courier.snapshot import Tier
 from mesh.courier.summaries import SUMMARY_BYTES_MAX, Summary
 from mesh.payments.courier.policy import PaymentPolicy
@@ -213,8 +213,9 @@ async def test_newest_sales_span_a_restart_whatever_the_clock_says(site, settled
 
 async def test_walks_bring_the_newest_unsettled_sales_and_finally_a_gapless_log(site):
     log, phone, branch_counts = site.log("bar", 1500, settled=False), Phone(budget=BUDGET // 4), []
-    for _ in range(DETACHED_MAX + 3):
-        site.grow(log, 3 * NEWEST_ENTRIES, settled=False)
+    # Each of the first walks leaves a gap, because more was sold since the previous one than fits.
+    for count in DETACHED_MAX * [2 * CELL_ENTRIES] + 3 * [3 * NEWEST_ENTRIES]:
+        site.grow(log, count, settled=False)
         await phone.visit(site.far, site.near, site.far)
         assert has_entry(site.far, log, log.head_seq)
         branch_counts.append(len(site.far.device.node.frontier.logs[log.log_id].detached()))
@@ -222,6 +223,13 @@ async def test_walks_bring_the_newest_unsettled_sales_and_finally_a_gapless_log(
     for _ in range(20):
         await phone.visit(site.near, site.far)
     assert site.far.has((log.log_id, log.head_seq))
+
+
+async def test_relay_sends_all_unsettled_history_oldest_first(site):
+    log, names = site.log("bar", 1500, settled=False), []
+    while delivered := await deliver(site, [log], is_remote=True):
+        names += delivered
+    assert [name.first_seq for name in names] == [1488, *range(0, 1488, CELL_ENTRIES)]
 
 
 async def test_worked_example_of_the_specification_has_the_planned_chunks(site):

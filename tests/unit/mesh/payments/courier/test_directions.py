@@ -11,10 +11,10 @@ from mesh.courier.parcels import BadParcel
 from mesh.payments.courier.directions import SKIP_MS, Dispatcher, survey_venue
 from mesh.payments.courier.errands import describe_stops
 from mesh.payments.entries.confirmation import access_point_id, encode_confirmation
-from mesh.payments.entries.heartbeat import RELAY_MARKER, UplinkState
+from mesh.payments.entries.heartbeat import RELAY_MARKER, ContactType, PastContact, UplinkState
 from mesh.payments.views.monitoring.urgent_updates import UpdateType, UrgentUpdate
 from mesh.payments.views.night.network import Observer
-from tests.support.devices.telemetry import GATE, HOUR_S, A, B, C, Site, party, serial
+from tests.support.devices.telemetry import GATE, HOUR_S, A, B, C, Site, lost, party, serial
 
 BLOCK = UrgentUpdate(1, UpdateType.BLOCK, ((bytes(16), 1),))
 
@@ -26,17 +26,24 @@ class Event(Site):
         super().__init__(observer, courier_zones=(("east", 10), ("west", 10)), **options)
         self.config = replace(self.config, zones=("north", "east", "west"))
         self.observer = observer
+        self.linked = {serial(GATE)} if observer is A else set()
         self.dispatcher = Dispatcher()
         self.beat(GATE, 0, A, uplink=UplinkState(None, 0))
         self.beat(A, 0, GATE)
-        (log,) = (log for log in self.logs.values() if log.device is A)
-        self.write(A, 0, Kind.CONFIRMATION, encode_confirmation({party(A): [access_point_id(log.log_id)]}))
+        self.announce_access_point(A)
         self.beat(B, 0, zone="east", knows_skew=False)
         self.beat(C, 60, zone="west")
 
+    def announce_access_point(self, device):
+        (log,) = (log for log in self.logs.values() if log.device is device)
+        self.write(device, 0, Kind.CONFIRMATION, encode_confirmation({party(device): [access_point_id(log.log_id)]}))
+
+    def stop_gateway(self, seconds, contact=None):
+        self.linked = set()
+        self.beat(A, seconds, contacts=(contact or lost(GATE),))
+
     def plan(self, seconds, *visits, phone=b"1", sales=(), updates=(), holders=(A,)):
-        linked = {serial(GATE)} if self.observer is A else set()
-        observer = Observer(serial(self.observer), self.now_ms(seconds), linked, bool(linked))
+        observer = Observer(serial(self.observer), self.now_ms(seconds), self.linked, bool(self.linked))
         survey = survey_venue(
             self.load().views, observer, visits, peer_zones={}, updates=updates, holders=set(map(serial, holders))
         )
@@ -106,6 +113,65 @@ def test_last_known_relay_is_better_than_no_way_to_the_ledger():
     event.beat(GATE, 100, zone="cloud", uplink=UplinkState(None, 0))
     event.beat(A, 100, uplink=UplinkState(None, 0), contacts=(RELAY_MARKER,))
     assert event.route(HOUR_S, sales=[B])[0] == ("bar A", "sales")
+
+
+@pytest.mark.parametrize("ending", [ContactType.LOST, ContactType.LEFT])
+def test_gateway_that_is_off_and_has_no_access_point_goes_after_every_zone(ending):
+    event = Event(A)
+    event.beat(GATE, 90, A, next_s=20, uplink=UplinkState(None, 0))
+    event.stop_gateway(100, PastContact(ending, party(GATE), 3))
+    stops = event.plan(200, sales=[A])["stops"]
+    assert [(stop["zone"], stop["wait_ms"]) for stop in stops] == [("east", 100_000), ("west", 160_000), (None, 0)]
+    assert event.route(HOUR_S, sales=[A]) == [("east", "overdue"), ("west", "overdue"), (None, "sales")]
+
+
+@pytest.mark.parametrize("sales", [[A], []], ids=["with sales", "empty"])
+def test_access_point_of_a_gateway_that_is_off_is_tried_only_while_no_zone_is_overdue(sales):
+    event = Event(A)
+    event.announce_access_point(GATE)
+    event.stop_gateway(100)
+
+    def places(*visits):
+        return [place for place, _ in event.route(HOUR_S, *visits, sales=sales)]
+
+    assert places() == ["east", "west", "gate"]
+    assert places(Visit("east", "bar B", 400_000), Visit("west", None, 0, Outcome.SKIPPED)) == ["gate", "east"]
+
+
+def test_zone_that_has_heard_of_the_outage_sends_the_courier_on_and_not_back():
+    event = Event(B)
+    event.stop_gateway(100)
+    assert event.route(HOUR_S, Visit("north", "bar A", 60_000), sales=[A, B])[0] == ("west", "overdue")
+
+
+def test_lost_gateway_has_priority_again_once_it_is_heard_on_another_network():
+    event = Event(A)
+    event.announce_access_point(GATE)
+    event.stop_gateway(100)
+    event.beat(GATE, 1000, uplink=UplinkState(None, 0))
+    assert event.route(HOUR_S, sales=[A])[0] == ("gate", "sales")
+
+
+def test_sales_have_priority_again_once_the_gateway_is_back():
+    event = Event(B)
+    event.stop_gateway(100)
+    event.beat(GATE, 1000, A, uplink=UplinkState(None, 0))
+    event.beat(A, 1000, GATE, contacts=(lost(GATE, age_s=903),))
+    assert event.route(HOUR_S, sales=[B]) == [("bar A", "sales"), ("west", "overdue")]
+
+
+def test_gateway_without_a_known_place_goes_after_an_overdue_zone():
+    event = Event(B)
+    event.beat(GATE, 100, zone="cloud", uplink=UplinkState(None, 0))
+    assert event.route(400, sales=[B])[0] == (None, "sales")
+    route = event.route(HOUR_S, sales=[B])
+    assert (route[0], route[-1]) == (("north", "waiting"), (None, "sales")) and ("west", "overdue") in route
+
+
+def test_couriers_spread_out_while_the_gateway_is_off():
+    event = Event(A)
+    event.stop_gateway(100)
+    assert [event.route(HOUR_S, phone=phone, sales=[A])[0][0] for phone in (b"1", b"2")] == ["east", "west"]
 
 
 def test_phone_that_never_leaves_does_not_keep_others_from_its_stop():
