@@ -18,12 +18,15 @@ def test_small_festival_declines_copies_by_every_path(tmp_path, forked_modules, 
     require_program("chromium")
     require_program("nginx")
     benchmark = FestivalBenchmark(tmp_path, FestivalSize(sales=1500, readers=10), lambda text: None)
-    result = json.loads(json.dumps(benchmark.measure({Row.CLONE_UPLINK, Row.CLONE_PHONE, Row.CLONE_WALK})))
+    rows = {Row.CLONE_UPLINK, Row.CLONE_PHONE, Row.CLONE_WALK, Row.CLONE_NO_LEDGER}
+    result = json.loads(json.dumps(benchmark.measure(rows)))
 
     assert not [line for line in format_table([result]) if "not observed" in line]
     uplink, phone, walk = (result["rows"][row] for row in ("clone-uplink", "clone-phone", "clone-walk"))
     assert uplink["outdated_wristbands"] == phone["outdated_wristbands"] == walk["outdated_wristbands"] > 50
     assert 0 < walk["catch_up_mb"] < walk["load_mb"]
+    no_ledger = result["rows"]["clone-no-ledger"]
+    assert no_ledger["recent_exposed"] == no_ledger["recent_copies"] >= walk["outdated_wristbands"]
     for connected in (uplink, phone):
         assert 0 < connected["catch_up_mb"] <= connected["idle_mb"]
         assert connected["sales_followed"] >= 30

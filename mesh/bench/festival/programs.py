@@ -76,6 +76,10 @@ class Program:
     async def first(self, name: str) -> dict[str, Any]:
         return await self.until(event(name), f"'{name}'")
 
+    async def port(self, name: str) -> int:
+        """Return the port that the event with this name announces."""
+        return int((await self.first(name))["port"])
+
     def latest(self, name: str) -> dict[str, Any] | None:
         return next((line.fields for line in reversed(self.child.output) if line.event == name), None)
 

@@ -34,6 +34,7 @@ class Row(StrEnum):
     CLONE_TEN_PHONES = "clone-ten-phones"
     CLONE_UNMETERED = "clone-unmetered"
     CLONE_WALK = "clone-walk"
+    CLONE_NO_LEDGER = "clone-no-ledger"
 
 
 CLONE_ROWS: Final = frozenset(row for row in Row if row.startswith("clone-"))
@@ -133,6 +134,11 @@ LINES: Final = (
     Line(
         Row.CLONE_WALK, "  at the bar, until every copy is declined", "{catch_up_mb:.2f} MB, {catch_up_s:.0f} s", "1 MB"
     ),
+    Line(Row.CLONE_NO_LEDGER, "walk after 3 hours without a ledger: the load", "{load_mb:.1f} MB"),
+    Line(
+        Row.CLONE_NO_LEDGER, "  copies of the last hour that it exposes", "{recent_exposed} of {recent_copies}", "all"
+    ),
+    Line(Row.CLONE_NO_LEDGER, "  it exposes every copy of the last", "{exposed_min:.0f} min", "60 min"),
 )
 
 

@@ -75,8 +75,8 @@ class Phone:
             await self._until("!document.querySelector('#uplink').hidden")
         await self._evaluate("document.querySelector('#uplink-yes').click()")
 
-    async def until_visit_ends(self) -> None:
-        await self._until("visit.isSynced")
+    async def until_visit_ends(self, place: str) -> None:
+        await self._until(f"visit.place === {json.dumps(place)} && visit.isSynced")
 
     async def _until(self, expression: str) -> None:
         while await self._evaluate(expression) is not True:  # noqa: ASYNC110 - the page is in another process

@@ -63,6 +63,8 @@ class History:
     crowd: Crowd
     commits: list[tuple[Lane, Commit]]
     commits_before_cut: int
+    server_logs: set[bytes]
+    """The logs with the acknowledgements and the standing updates."""
     copies: list[Wristband]
     """One for each sale that the far zones have missed, oldest first."""
 
@@ -76,6 +78,12 @@ class History:
         received = self.commits[: self.commits_before_cut] if was_cut_off else self.commits
         lanes = {Lane.CONTROL} if is_metered else set(Lane)
         write_commits(bar / REPLICA_FILE, (commit for lane, commit in received if lane in lanes))
+
+    def fill_store_without_ledger(self, bar: Path) -> None:
+        """Give a bar of the main site what it would have if the server had stopped when the far zones lost contact."""
+        self.fill_store(bar, is_metered=False, was_cut_off=True)
+        later = (commit for _, commit in self.commits[self.commits_before_cut :])
+        write_commits(bar / REPLICA_FILE, (commit for commit in later if commit.log_id not in self.server_logs))
 
 
 def generate_history(directory: FestivalDirectory, size: FestivalSize, https_port: int) -> History:
@@ -120,6 +128,7 @@ class _Evening:
         self._collected = Counter[bytes]()
         """The number of entries in `_commits`, by standings log."""
         self._commits: list[tuple[Lane, Commit]] = []
+        self._server, self._server_logs = server, set[bytes]()
 
     def play(self) -> History:
         crowd, copies = self._crowd, list[Wristband]()
@@ -128,7 +137,8 @@ class _Evening:
         self._spread(lambda: copies.append(crowd.sell()), AVERAGE_SALES_PER_S * self._cut_off_s, self._cut_off_s)
         self._stores.finish()
         self._ledger.finish(self._acknowledger.logs.values())
-        return History(self._directory, crowd, self._commits, commits_before_cut, copies)
+        server_logs = {*self._server_logs, *self._collected}
+        return History(self._directory, crowd, self._commits, commits_before_cut, server_logs, copies)
 
     def _spread(self, action: Callable[[], None], times: int, seconds: int) -> None:
         """Repeat an action evenly over simulated time."""
@@ -161,6 +171,8 @@ class _Evening:
     def _deliver(self) -> None:
         for author, log, commit in self._crowd.take_signed():
             self._commits.append((log.lane, commit))
+            if author is self._server:
+                self._server_logs.add(commit.log_id)
             self._stores.add(author, commit)
             self._ledger.add(commit)
             self._acknowledger.on_appended(log)

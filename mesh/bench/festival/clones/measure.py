@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final
 
 import trio
 
@@ -16,11 +15,11 @@ from gateway.upstreams.settlement import SettlementClient, parse_upstream
 from mesh.bench.festival.clones.browser import open_browser
 from mesh.bench.festival.clones.crowd import Crowd, LiveSales
 from mesh.bench.festival.clones.history import BARS, CARRIER, SERVER, History, generate_history
-from mesh.bench.festival.clones.link import Link, Speed
-from mesh.bench.festival.clones.phases import MOBILE, WAIT_S_MAX, Phases
+from mesh.bench.festival.clones.link import Link
+from mesh.bench.festival.clones.no_ledger import measure_walk_without_ledger
+from mesh.bench.festival.clones.phases import MOBILE, WAIT_S_MAX, WIFI, Phases
 from mesh.bench.festival.clones.reverse_proxy import ReverseProxy, find_nginx
-from mesh.bench.festival.clones.watcher import StoreWatcher
-from mesh.bench.festival.clones.zone import Zone
+from mesh.bench.festival.clones.zone import Zone, open_zone
 from mesh.bench.festival.layout import REFERENCE_SALES, FestivalDirectory, FestivalSize
 from mesh.bench.festival.live_traffic import AVERAGE_SALES_PER_S
 from mesh.bench.festival.programs import Program, Programs, open_programs
@@ -29,8 +28,6 @@ from mesh.demo.event import ANY_PORT, LOOPBACK
 from mesh.demo.phone import find_browser
 from mesh.demo.processes import DemoFailed
 from mesh.shell.identity.keys import load_identity
-
-_WIFI: Final = Speed(8000, 0.005)
 
 
 def measure_clones(
@@ -67,12 +64,14 @@ def _missing_program(row: Row) -> str | None:
         find_browser()
     except DemoFailed:
         return "Chromium"
-    return "nginx" if row is not Row.CLONE_WALK and find_nginx() is None else None
+    return "nginx" if row not in (Row.CLONE_WALK, Row.CLONE_NO_LEDGER) and find_nginx() is None else None
 
 
 async def _measure_row(
     row: Row, history: History, directory: FestivalDirectory, size: FestivalSize, https_port: int
 ) -> Figures:
+    if row is Row.CLONE_NO_LEDGER:
+        return await measure_walk_without_ledger(history, directory)
     async with _open_festival(history, directory, size) as festival:
         match row:
             case Row.CLONE_UPLINK:
@@ -116,10 +115,12 @@ class _Festival:
     scale: float
 
     async def measure_uplink(self) -> Figures:
-        link = Link(await _port(self.server, "ledger"), MOBILE)
+        link = Link(await self.server.port("ledger"), MOBILE)
         self._fill_store(BARS[0], is_metered=True, was_cut_off=True)
         port = await link.listen(self.nursery)
-        zone = await self._open_zone(BARS[0], link, "--metered", f"--upstream=https://{LOOPBACK}:{port}")
+        zone = await open_zone(
+            self.programs, self.nursery, BARS[0], link, "--metered", f"--upstream=https://{LOOPBACK}:{port}"
+        )
         link.bring_up()
         return await self._measure_connected([zone], was_cut_off=True)
 
@@ -127,16 +128,18 @@ class _Festival:
         """An unmetered bar starts in sync: the sales of three hours would fill its link throughout the other phases."""
         proxy, nginx = ReverseProxy(self.programs.directory.path / "nginx", https_port), find_nginx()
         assert nginx is not None
-        await proxy.start(self.nursery, nginx, await _port(self.server, "phone_uplink"))
+        await proxy.start(self.nursery, nginx, await self.server.port("phone_uplink"))
         zones = []
         async with open_browser(find_browser(), self.programs.directory.path / "browser") as browser:
             for bar in bars:
                 self._fill_store(bar, is_metered=is_metered, was_cut_off=is_metered)
                 link = Link(https_port, MOBILE, is_socks=True)
                 metered = "--metered" if is_metered else "--no-metered"
-                zones.append(zone := await self._open_zone(bar, link, metered, "--phones", ANY_PORT))
-                phone = await browser.open_phone(await _port(zone.bar, "phones"), await link.listen(self.nursery))
-                await phone.until_visit_ends()
+                zones.append(
+                    zone := await open_zone(self.programs, self.nursery, bar, link, metered, "--phones", ANY_PORT)
+                )
+                phone = await browser.open_phone(await zone.bar.port("phones"), await link.listen(self.nursery))
+                await phone.until_visit_ends(bar)
                 await phone.allow_mobile_data()
             for zone in zones:
                 zone.link.bring_up()
@@ -145,23 +148,23 @@ class _Festival:
 
     async def measure_walk(self) -> Figures:
         """An empty phone stays at the server until its page lets it go, and then arrives at an unmetered bar."""
-        wifi = Link(await _port(self.server, "phones"), _WIFI)
+        wifi = Link(await self.server.port("phones"), WIFI)
         self._fill_store(BARS[0], is_metered=False, was_cut_off=True)
-        zone = await self._open_zone(BARS[0], wifi, "--phones", ANY_PORT)
+        zone = await open_zone(self.programs, self.nursery, BARS[0], wifi, "--phones", ANY_PORT)
         self.sales.per_s = AVERAGE_SALES_PER_S
         wifi.bring_up()
         async with open_browser(find_browser(), self.programs.directory.path / "browser") as browser:
             before = self.server.usage()
             phone = await browser.open_phone(await wifi.listen(self.nursery))
             with trio.move_on_after(2 * WAIT_S_MAX):
-                await phone.until_visit_ends()
+                await phone.until_visit_ends(SERVER)
             after = self.server.usage()
             figures = {
                 "load_mb": round(wifi.ip_bytes / 1e6, 2),
                 "load_s": round(after.wall_s - before.wall_s, 1),
                 "load_server_cpu_s": round(after.cpu_s - before.cpu_s, 2),
             }
-            wifi.switch_to(await _port(zone.bar, "phones"))
+            wifi.switch_to(await zone.bar.port("phones"))
             return figures | await self._phases([zone]).catch_up(self.history.copies)
 
     async def _measure_connected(self, zones: list[Zone], *, was_cut_off: bool) -> Figures:
@@ -176,13 +179,3 @@ class _Festival:
 
     def _fill_store(self, bar: str, *, is_metered: bool, was_cut_off: bool) -> None:
         self.history.fill_store(self.programs.directory.device(bar), is_metered=is_metered, was_cut_off=was_cut_off)
-
-    async def _open_zone(self, name: str, link: Link, *options: str) -> Zone:
-        path = self.programs.directory.device(name)
-        bar, watcher = await self.programs.reader(name, *options), StoreWatcher(path)
-        await self.nursery.start(watcher.run)
-        return Zone(bar, link, watcher, path.with_suffix(".wristband"))
-
-
-async def _port(program: Program, event: str) -> int:
-    return int((await program.first(event))["port"])

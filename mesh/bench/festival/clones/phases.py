@@ -21,6 +21,7 @@ from mesh.bench.festival.trading import Wristband
 
 MOBILE: Final = Speed(1000, 0.1)
 CONGESTED: Final = Speed(64, 0.1)
+WIFI: Final = Speed(8000, 0.005)
 BUSY_SALES_PER_S: Final = 30
 WAIT_S_MAX: Final = 180.0
 """A figure that takes longer is not observed."""

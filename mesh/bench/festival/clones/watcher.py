@@ -32,6 +32,7 @@ class StoreWatcher:
         self._uri = f"{(bar / REPLICA_FILE).absolute().as_uri()}?mode=ro"
         self._arrivals = defaultdict[bytes, list[tuple[range, float]]](list)
         """By wristband: the seqs that an entry shows to be outdated, and when it arrived."""
+        self._has_polled = trio.Event()
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Note what arrives from now on, until cancelled."""
@@ -45,13 +46,22 @@ class StoreWatcher:
                     for entry in map(decode_entry, split_batch(count, blob)):
                         for card, seqs in _outdated_by(entry):
                             self._arrivals[card].append((seqs, trio.current_time()))
+                self._has_polled.set()
+
+    async def catch_up(self) -> None:
+        """Wait until everything that the bar has stored by now is noted."""
+        self._has_polled = trio.Event()
+        await self._has_polled.wait()
+
+    def exposed_at(self, copy: Wristband) -> float | None:
+        """Return the time at which an entry that exposes this copy arrived, if any has."""
+        return next((arrived_s for seqs, arrived_s in self._arrivals[copy.card] if copy.seq in seqs), None)
 
     async def until_exposed(self, copy: Wristband) -> float:
         """Wait until the bar stores an entry that exposes this copy, and return the time at which it arrived."""
         while True:
-            for seqs, arrived_s in self._arrivals[copy.card]:
-                if copy.seq in seqs:
-                    return arrived_s
+            if (arrived_s := self.exposed_at(copy)) is not None:
+                return arrived_s
             await trio.sleep(_POLL_S)
 
 

@@ -11,7 +11,7 @@ import trio
 
 from mesh.bench.festival.clones.link import Link
 from mesh.bench.festival.clones.watcher import StoreWatcher
-from mesh.bench.festival.programs import InvalidMeasurement, Reader
+from mesh.bench.festival.programs import InvalidMeasurement, Programs, Reader
 from mesh.bench.festival.trading import Wristband
 from reader.chips.image import blank_image, save_image
 from reader.wristbands.refusal import DeclineReason
@@ -73,3 +73,11 @@ class Zone:
         """Use the time of the reader's event, because the emulator takes a while to stop."""
         outcome = next(line for line in reversed(self.bar.child.output) if line.event in {"green", "red"})
         return outcome.at - began_s
+
+
+async def open_zone(programs: Programs, nursery: trio.Nursery, name: str, link: Link, *options: str) -> Zone:
+    """Start the bar with this name and these options. Its store is watched in `nursery`."""
+    path = programs.directory.device(name)
+    bar, watcher = await programs.reader(name, *options), StoreWatcher(path)
+    await nursery.start(watcher.run)
+    return Zone(bar, link, watcher, path.with_suffix(".wristband"))
