@@ -27,6 +27,7 @@ from mesh.payments.device.clock_readings import put_newest
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
 from mesh.payments.views.night.liveness import GRACE_MS, Liveness
+from mesh.payments.views.night.metered_site import Viewpoint, find_unknown_devices
 from mesh.payments.views.night.network import Network, Observer, survey_network
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.stops import Reason, Stop, choose_reason, find_stops
@@ -111,6 +112,7 @@ def survey_venue(
     peer_zones: Mapping[int, str],
     updates: Sequence[UrgentUpdate],
     holders: Collection[int],
+    is_metered: bool = False,
 ) -> Survey:
     """Find the stops. `peer_zones` includes the observer's own, and the serials in `holders` have all `updates`."""
     devices = views.devices.all()
@@ -119,11 +121,19 @@ def survey_venue(
     zones = locate_devices(views, {serial: visit.zone for serial, visit in visited.items()} | dict(peer_zones))
     liveness = Liveness(views, observer.serial, observer.now_ms, observer.linked, views.open_bars.stamps())
     network = survey_network(views, liveness, observer, zones, visited)
+    unknown: frozenset[int] = frozenset()
+    # No heartbeat or confirmation comes from other sites, so a phone would always be sent there. That is of use only
+    # while the ledger does not pass this site's entries on.
+    if observer.reaches_ledger and (own := views.devices.by_serial(observer.serial)) is not None:
+        viewpoint = Viewpoint(own, is_metered, observer.linked, peer_zones, views.receipts.safe_seq)
+        unknown = find_unknown_devices(views, liveness, viewpoint)
+    holders = {*holders, *unknown}
     night = current_night(find_nights(views))
     undelivered = find_undelivered(views, updates, zones, holders, night=night)
     undelivered += find_undelivered_lists(views, zones, holders, night=night)
     awaiting = {serial for serial, visit in visited.items() if visit.outcome is Outcome.COLLECTED}
     stops = find_stops(views, network, undelivered, awaiting, night=night)
+    stops = [stop for stop in stops if not (unknown and stop.serials <= unknown)]
     located = network.access_points.intersection(network.zones)
     access_points = [device for device in devices if device.serial in located]
     bar_zones = {zones[device.serial] for device in devices if device.roles & SELLING and device.serial in zones}
@@ -143,20 +153,6 @@ def _is_gateway_lost(network: Network, liveness: Liveness) -> bool:
     heard_ms = network.last_contact_ms(network.connected) or 0
     last_links = (device.last_peer for device in evidence if device.last_peer is not None)
     return any(peer.serial not in network.connected and heard_ms <= time_ms + GRACE_MS for peer, time_ms in last_links)
-
-
-def limit_to_zone(survey: Survey, zone: str) -> Survey:
-    """Return the survey without the other zones' stops, and without what they are not known to have."""
-    zones = survey.network.zones
-    undelivered = [
-        UndeliveredUpdate(
-            item.update,
-            tuple(bar for bar in item.bars if zones.get(bar.serial) == zone),
-            tuple(other for other in item.zones if other == zone),
-        )
-        for item in survey.undelivered
-    ]
-    return replace(survey, stops=[stop for stop in survey.stops if stop.zone == zone], undelivered=undelivered)
 
 
 def unsettled_authors(logs: Snapshot, carried: Iterable[ChunkName], plan: VisitPlan) -> set[int]:

@@ -21,7 +21,7 @@ from mesh.courier.rounds import ROUND_CONTENT_TYPE, RoundRequest, encode_round, 
 from mesh.courier.snapshot import Snapshot
 from mesh.errors import PeerError
 from mesh.limits import CARRIED_INTERVAL_S
-from mesh.payments.courier.directions import Dispatcher, Survey, limit_to_zone, survey_venue, unsettled_authors
+from mesh.payments.courier.directions import Dispatcher, Survey, survey_venue, unsettled_authors
 from mesh.payments.courier.errands import describe_stops, list_errands, prioritise
 from mesh.payments.courier.keyring import Keyring
 from mesh.payments.courier.metered import find_needs
@@ -214,11 +214,15 @@ class PhoneServer(Endpoints):
         with device.views.changing:
             if self._is_metered:
                 updates = [update for update in updates if self._may_be_only_here(update, now_s)]
-            survey = survey_venue(device.views, observer, visits, peer_zones=zones, updates=updates, holders=holders)
-        if self._is_metered and device.site.depends_on_phone(now_s):
-            # No heartbeat or confirmation comes from other zones, so the relaying phone would always be sent there.
-            return limit_to_zone(survey, device.node.zone)
-        return survey
+            return survey_venue(
+                device.views,
+                observer,
+                visits,
+                peer_zones=zones,
+                updates=updates,
+                holders=holders,
+                is_metered=self._is_metered,
+            )
 
     def _may_be_only_here(self, update: UrgentUpdate, now_s: float) -> bool:
         """Return False for an update that is settled, or is another site's. No confirmation would end its errand."""

@@ -8,6 +8,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.dashboard.page import render_page
+from mesh.payments.courier.directions import survey_venue
 from mesh.payments.entries.backend import BackendProgress, Content
 from mesh.payments.entries.health import Fault, Health
 from mesh.payments.entries.heartbeat import RELAY_MARKER, Heartbeat, PeerLink, UplinkState
@@ -20,6 +21,7 @@ from mesh.payments.service.status import StatusReporter, status_on_disk
 from mesh.payments.service.status_text import format_status
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.network import Observer
 from mesh.payments.views.night.report_json import report_fields
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from tests.support.devices.replicas import put, store_logs
@@ -239,6 +241,17 @@ def test_no_night_is_complete_or_overdue_for_lack_of_other_sites(sites, has_all_
     sites.tent.open()
     report = sites.report(sites.tent.device)
     assert "earlier_night" not in codes(report) and "Night 1 is not known to be complete." in night_lines(report)
+
+
+@pytest.mark.parametrize(("reaches_ledger", "zones"), [(True, {"lake"}), (False, {"lake", "main"})])
+def test_phone_is_sent_to_other_sites_only_while_the_link_is_down(sites, reaches_ledger, zones):
+    hut, tent = Stall(sites, "Hut").device, sites.tent.device
+    sites.run(hut, tent, age_s=LONG_AGO_S + 5, zone="lake")
+    sites.run(tent, contacts=(lost(hut, LONG_AGO_S),), uplink=UP if reaches_ledger else DOWN)
+    with open_holdings(sites.store(tent)) as holdings:
+        observer = Observer(sites.tent.serial, NOW_MS, (), reaches_ledger)
+        survey = survey_venue(holdings.views, observer, (), peer_zones={}, updates=(), holders={observer.serial})
+    assert {stop.zone for stop in survey.stops} == zones
 
 
 def test_event_with_a_single_metered_site_can_be_complete(sites):
