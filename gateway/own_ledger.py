@@ -50,7 +50,11 @@ async def run_own_ledger(
         program.emit("standby", text, address=url, port=port, reason=reason, level=level)
         opened.set()
 
-    events = ServiceEvents(partial(_note, program), on_active=on_active, on_standby=on_standby)
+    def on_may_sleep(text: str) -> None:
+        program.emit("may_sleep", text, text=text)
+
+    note = partial(_note, program)
+    events = ServiceEvents(note, on_active=on_active, on_standby=on_standby, on_may_sleep=on_may_sleep)
     program.device.settlement = partial(describe_process, events.state, identity.certificate)
     metrics = SettlementMetrics(program.monitor, events.state, identity.certificate, store.kind, in_gateway=True)
     shop = None if shop_port is None else partial(listen_for_shop, shop_port, identity.directory, program.output)

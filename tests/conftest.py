@@ -16,6 +16,7 @@ from hypothesis import Phase, settings
 from nacl.pwhash import argon2id
 
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.shell.system.sleep import LEAVE_SLEEP_ALONE
 from mesh.testing.virtual.signatures import shared_verification
 
 pytest.register_assert_rewrite("tests.support")
@@ -43,6 +44,8 @@ for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
 os.environ["XDG_STATE_HOME"] = os.devnull
 # A register without --device finds none of this machine's serial ports and USB devices.
 os.environ["TAPMESH_HARDWARE_ROOT"] = os.devnull
+# No ledger asks this machine's desktop to stay awake, or warns that it could not.
+os.environ.update(LEAVE_SLEEP_ALONE)
 
 
 def pytest_sessionstart() -> None:

@@ -36,6 +36,8 @@ class HostedProgram:
     nfc_problem: str | None = None
     """Why the register has no NFC reader now. That is an alarm only if it :attr:`has_had_reader`."""
     has_had_reader: bool = False
+    sleep_warning: str | None = None
+    """Set if the ledger could not keep this computer awake."""
 
     def __post_init__(self) -> None:
         self._check_for_reader()
@@ -61,6 +63,8 @@ class HostedProgram:
                 self.failure = reason
             case {"event": "nfc_lost" | "nfc_restored"}:
                 self.nfc_problem = event.get("reason")
+            case {"event": "may_sleep", "text": text}:
+                self.sleep_warning = text
             case _:
                 pass
 
@@ -105,6 +109,7 @@ class Hosting:
             finally:
                 program.url = None
                 program.nfc_problem = None
+                program.sleep_warning = None
             await trio.sleep(RESTART_S)
 
     async def _ledger_command(self) -> list[str]:

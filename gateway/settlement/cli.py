@@ -123,8 +123,11 @@ def run(
         url = f"https://{Endpoint(listen.host, port)}"
         output.emit("standby", f"STANDBY on {url}: {reason}", address=url, port=port, reason=reason, level=level)
 
+    def on_may_sleep(text: str) -> None:
+        output.emit("may_sleep", text, text=text)
+
     async def main() -> None:
-        events = ServiceEvents(note, on_upload, on_active, on_standby)
+        events = ServiceEvents(note, on_upload, on_active, on_standby, on_may_sleep)
         shop = None if shop_port is None else partial(listen_for_shop, shop_port, directory, output)
         options = ServiceOptions(after_restore, shop, mdns, interface)
         with receive_signals() as signals:

@@ -24,6 +24,7 @@ from mesh.payments.service.settings import (
     STATE_VARIABLE,
     VENUE_VARIABLE,
 )
+from mesh.shell.system.sleep import LEAVE_SLEEP_ALONE
 
 WAIT_S_MAX: Final = 120.0
 """Timeout for every step of a demo on an idle computer. Load stretches it."""
@@ -231,7 +232,8 @@ def _environment() -> dict[str, str]:
     """Keep a demo on this machine, and apart from its real event: it inherits no settings and saves no default."""
     settings = {DIRECTORY_VARIABLE, VENUE_VARIABLE, *(spec.variable for spec in SETTING_SPECS)}
     inherited = {name: value for name, value in os.environ.items() if name not in settings}
-    return inherited | {"no_proxy": "*", MACHINE_FILE_VARIABLE: "/nonexistent/device.toml", STATE_VARIABLE: os.devnull}
+    isolated = {"no_proxy": "*", MACHINE_FILE_VARIABLE: "/nonexistent/device.toml", STATE_VARIABLE: os.devnull}
+    return inherited | isolated | LEAVE_SLEEP_ALONE
 
 
 def command_line(*arguments: str | Path, module: str = "mesh") -> list[str]:

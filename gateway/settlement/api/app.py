@@ -21,7 +21,7 @@ from gateway.settlement.api.metrics import SettlementMetrics
 from gateway.settlement.api.server import listen, require_settlement, serve
 from gateway.settlement.api.service import SettlementService, UploadSummary
 from gateway.settlement.api.shop import ShopApi, read_shop_secrets
-from gateway.settlement.api.status import ActiveService, ServiceState, serve_status
+from gateway.settlement.api.status import MAY_SLEEP, ActiveService, ServiceState, serve_status
 from gateway.settlement.checkpoint import keep_checkpoint
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.opening import locate_ledger
@@ -34,6 +34,7 @@ from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.runtime import first_error
+from mesh.shell.system.sleep import prevent_sleep
 
 _RETRY_S: Final = 1.0
 """The pause after stepping down. It lets a healthy standby take the lease first."""
@@ -52,6 +53,8 @@ class ServiceEvents:
     on_active: Callable[[int], None] = lambda port: None
     on_standby: Callable[[int, str, Level], None] = lambda port, reason, level: None
     """Called whenever the reason changes."""
+    on_may_sleep: Callable[[str], None] = lambda text: None
+    """Called with a warning if the computer cannot be kept awake."""
     state: ServiceState = field(default_factory=ServiceState)
 
 
@@ -99,10 +102,18 @@ async def serve_ledger(
             for port in {port for _, port in bound}:
                 hosts = [host for host, its_port in bound if its_port == port]
                 nursery.start_soon(announce_ledger, identity.root.venue_id, hosts, port, options.interface)
+            nursery.start_soon(_keep_awake, events)
             await process.run(options.new_epoch)
     finally:
         for listener in (*listeners, *shop_listeners):
             listener.socket.close()
+
+
+async def _keep_awake(events: ServiceEvents) -> None:
+    """Only the ledger renews offline limits, so guests would be declined while its computer sleeps."""
+    await prevent_sleep()
+    events.state.may_sleep = True
+    events.on_may_sleep(f"{MAY_SLEEP.text}: {MAY_SLEEP.todo}")
 
 
 @dataclass(frozen=True, slots=True)

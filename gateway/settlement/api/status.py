@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 import trio
 
@@ -26,6 +27,12 @@ from mesh.shell.system.output import Json
 from mesh.shell.system.runtime import unix_ms
 from mesh.shell.system.standard_output import output_alerts
 
+MAY_SLEEP: Final = Alert(
+    "may_sleep",
+    "this computer could not be kept awake, and the ledger stops while it sleeps",
+    "switch off automatic sleep in its power settings",
+)
+
 
 @dataclass(frozen=True, slots=True)
 class ActiveService:
@@ -45,6 +52,7 @@ class ServiceState:
     """Why `active` is None."""
     activations: int = 0
     """The number of times that this process has become active."""
+    may_sleep: bool = False
 
 
 async def serve_status(
@@ -71,16 +79,17 @@ async def serve_status(
 
 async def describe_process(state: ServiceState, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
     """Return the `settlement` field and the warnings of a running service."""
-    reason = state.standby_reason
+    reason, alerts = state.standby_reason, [MAY_SLEEP] if state.may_sleep else []
     if (active := state.active) is not None:
         try:
-            ledger, alerts = await active.service.read(lambda store: _summarise(store, certificate))
+            ledger, problems = await active.service.read(lambda store: _summarise(store, certificate))
         except LedgerUnavailable as error:
             reason = str(error)
         else:
             connected, contacts = active.count_connected(), _list(active.held.contacts.last_ms)
+            alerts += problems
             return {"ledger": ledger, "devices_connected": connected, "contacts": contacts, "standby": None}, alerts
-    return {"ledger": None, "devices_connected": 0, "contacts": [], "standby": reason}, []
+    return {"ledger": None, "devices_connected": 0, "contacts": [], "standby": reason}, alerts
 
 
 def ledger_on_disk(directory: Path, root: VenueRoot, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:

@@ -20,8 +20,8 @@ _INFO: Final = """
     parted plan reached rebuilding receipts recovered resent standby told
 """
 _WARNING: Final = """
-    conflict failed network nfc_lost not_loaded note output_dropped refused revoked rolled_back trouble unreachable
-    warning wrong_code
+    conflict failed may_sleep network nfc_lost not_loaded note output_dropped refused revoked rolled_back trouble
+    unreachable warning wrong_code
 """
 LOG_EVENTS: Final = {
     **dict.fromkeys(_INFO.split(), Level.INFO),
