@@ -166,6 +166,11 @@ WORKBOOK_BYTES_MAX: Final = 32 * 1024 * 1024
 """An .xlsx or .ods file, which may hold pictures. The `_CSV_BYTES_MAX` limits apply to text files."""
 WORKBOOK_PARTS_MAX: Final = 2048
 """Files in a workbook's archive, including pictures."""
+BACKUP_BYTES_MAX: Final = 8 * 10**9
+"""A backup file that the office's first page opens."""
+BACKUP_UNPACKED_BYTES_MAX: Final = 16 * 10**9
+"""Several times the reference event, whose backup has the logs thrice: the office's, the gateway's and the ledger's."""
+BACKUP_FILES_MAX: Final = 50_000
 PRODUCTS_MAX: Final = 500
 """The price list must fit in one entry."""
 PRICES_CSV_BYTES_MAX: Final = 1024 * 1024

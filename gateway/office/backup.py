@@ -35,6 +35,8 @@ from mesh.shell.system.files import create_file, require_creatable
 
 EXPORTS_DIRECTORY: Final = "exports"
 BACKUP_PREFIX: Final = "full-backup"
+EVENT_MEMBER: Final = "event"
+LEDGER_MEMBER: Final = "ledger"
 _SYSTEM_DEVICES: Final = Path("/var/lib/tapmesh")
 _OFFICE_FILES: Final = (CHANGES_FILE, CLAIMS_FILE, EXPORTS_DIRECTORY, VOUCHERS_DIRECTORY, TICKETS_DIRECTORY)
 _CACHES: Final = ("checkpoint.db*", "settlement-views.db*", "backends*.db*")
@@ -64,7 +66,8 @@ def find_ledger_directory(venue: Path, given: Path | None) -> Path:
         return (venue / LEDGER_DIRECTORY).resolve()
     devices = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
     services = [device for device in devices if Role.SETTLEMENT in device.roles]
-    nearby = (path for parent in (venue.resolve().parent, Path(), _SYSTEM_DEVICES) for path in parent.glob("*/"))
+    parents = (venue, venue.resolve().parent, Path(), _SYSTEM_DEVICES)
+    nearby = (path for parent in parents for path in parent.glob("*/"))
     found = set()
     for directory in [given] if given else nearby:
         with suppress(TapmeshError, OSError):
@@ -97,14 +100,14 @@ def write_full_backup(venue: Path, ledger: Path | None, path: Path) -> dict[str,
         TemporaryDirectory(prefix=".backup-", dir=venue) as scratch,
     ):
         snapshot = Path(scratch, "snapshot")
-        _add_member(archive, venue, "event")
+        _add_member(archive, venue, EVENT_MEMBER)
         add_backup_time(archive)
         add_confirmation(archive, versions)
         for name in (AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, *_OFFICE_FILES):
-            _add_tree(archive, venue / name, f"event/{name}", snapshot)
+            _add_tree(archive, venue / name, f"{EVENT_MEMBER}/{name}", snapshot)
         if ledger is not None:
             is_hosted = keeps_ledger(venue) and ledger.samefile(venue / LEDGER_DIRECTORY)
-            name = f"event/{LEDGER_DIRECTORY}" if is_hosted else "ledger"
+            name = f"{EVENT_MEMBER}/{LEDGER_DIRECTORY}" if is_hosted else LEDGER_MEMBER
             _add_tree(archive, ledger, name, snapshot)
             locate_ledger(ledger, root).back_up(snapshot)
             _add_member(archive, snapshot, f"{name}/{DATABASE_FILE}")

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from email.message import Message
 from email.parser import BytesHeaderParser
 from itertools import islice, pairwise
-from typing import Final
+from typing import IO, Final
 from urllib.parse import parse_qsl
 
 from mesh.errors import PeerError
@@ -17,6 +18,7 @@ FIELDS_MAX: Final = 1000
 TEXT_BYTES_MAX: Final = 256 * 1024
 """All fields of a form together, except its files."""
 _PART_HEAD_BYTES_MAX: Final = 4096
+_FILE_PART_HEAD: Final = re.compile(rb"; filename=.*?\r\n\r\n", re.DOTALL)
 _SECRET_FIELDS: Final = {"pin", "code", "token"}
 
 
@@ -28,6 +30,8 @@ class BadForm(PeerError):
 class FormData:
     fields: dict[str, list[str]]
     files: dict[str, bytes]
+    large_file: IO[bytes] | None = None
+    """A file that stays on disk, positioned at its first byte. :meth:`without_files` closes it."""
 
     def text(self, name: str) -> str:
         return self.fields.get(name, [""])[0].strip()
@@ -36,6 +40,12 @@ class FormData:
         """Return what a page may show again."""
         return FormData({name: values for name, values in self.fields.items() if name not in _SECRET_FIELDS}, {})
 
+    def without_files(self) -> FormData:
+        """Release the files, and return the fields."""
+        if self.large_file is not None:
+            self.large_file.close()
+        return FormData(self.fields, {})
+
     def digest(self) -> bytes:
         """Identify the contents, whatever boundary the browser chose."""
         files = {name: hashlib.sha256(data).digest() for name, data in self.files.items()}
@@ -43,16 +53,41 @@ class FormData:
 
 
 def parse_form(content_type: str, body: bytes) -> FormData:
-    header = Message()
-    header["content-type"] = content_type
-    if header.get_content_type() == "multipart/form-data":
-        return _parse_multipart(body, header.get_boundary("").encode("latin-1", "replace"))
+    if (boundary := _read_boundary(content_type)) is not None:
+        return _parse_multipart(body, boundary)
     if len(body) > TEXT_BYTES_MAX or body.count(b"&") >= FIELDS_MAX:
         raise BadForm("the form is too large")
     form = FormData({}, {})
     for name, value in parse_qsl(body.decode("utf-8", "replace"), keep_blank_values=True):
         form.fields.setdefault(name, []).append(value)
     return form
+
+
+def parse_spooled_form(content_type: str, body: IO[bytes]) -> FormData:
+    """Parse a form whose last field is a file of any size, without reading that. `body` becomes its `large_file`."""
+    body.seek(0)
+    head = body.read(TEXT_BYTES_MAX + 1)
+    boundary, file_head = _read_boundary(content_type), _FILE_PART_HEAD.search(head)
+    if boundary is None or file_head is None:
+        return parse_form(content_type, head)
+    closing = b"\r\n--" + boundary + b"--"
+    tail_start = body.seek(max(file_head.end(), body.seek(0, os.SEEK_END) - _PART_HEAD_BYTES_MAX))
+    file_end = body.read().rfind(closing)
+    if file_end < 0:
+        raise BadForm("the form is incomplete")
+    body.truncate(tail_start + file_end)
+    body.seek(file_head.end())
+    form = _parse_multipart(head[: file_head.end()] + closing, boundary)
+    return replace(form, files={}, large_file=body) if form.files else form
+
+
+def _read_boundary(content_type: str) -> bytes | None:
+    """Return None unless the form is multipart."""
+    header = Message()
+    header["content-type"] = content_type
+    if header.get_content_type() != "multipart/form-data":
+        return None
+    return header.get_boundary("").encode("latin-1", "replace")
 
 
 def _parse_multipart(body: bytes, boundary: bytes) -> FormData:

@@ -113,7 +113,7 @@ class Jobs:
             if is_change and not isinstance(outcome, Preview):  # Even a failed action may have changed something.
                 self._office.changed_at[job.owner] = time.monotonic()
         if not isinstance(outcome, Preview):
-            job.data = replace(job.data, files={})
+            job.data = job.data.without_files()
         job.outcome = outcome
         job.finished.set()
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
@@ -20,7 +20,8 @@ import trio
 
 from gateway.office import manual
 from gateway.office.access import FormTokens, LocalAccess, SharedAccess, remember_language
-from gateway.office.form_data import TEXT_BYTES_MAX, BadForm, FormData, parse_form
+from gateway.office.backup_archive import BackupTooLarge
+from gateway.office.form_data import TEXT_BYTES_MAX, BadForm, FormData, parse_form, parse_spooled_form
 from gateway.office.handlers import Done, Download, Page, Routes, Visit, render
 from gateway.office.jobs import Failed, Job, Jobs, Preview
 from gateway.office.language import TRANSLATED_PAGES
@@ -28,13 +29,15 @@ from gateway.office.navigation import build_navigation
 from gateway.office.office import Office
 from gateway.office.progress import describe_failure
 from gateway.office.replica import StillLoading
+from gateway.office.restore import RESTORE_ROUTE, receive_backup
 from gateway.office.roles import User
 from gateway.office.sync import CONNECTED
+from mesh.errors import LocalError, StorageError
 from mesh.limits import DASHBOARD_CONNECTIONS_MAX, TICKET_FILE_BYTES_MAX, WORKBOOK_BYTES_MAX
 from mesh.messages import _
 from mesh.payments.service.status_text import format_duration
 from mesh.web.connection_limit import ConnectionLimit
-from mesh.web.http import BodyRefused, Request, Response
+from mesh.web.http import BodyRefused, Request, Response, Spool
 from mesh.web.origin import is_same_origin
 from mesh.web.pages import PAGE_HEADERS, load_files
 from mesh.web.server import serve_client
@@ -86,11 +89,23 @@ class OfficeServer:
 
     def _reserve(self, request: Request, body_bytes: int) -> AbstractAsyncContextManager[object]:
         """Let no stranger use the memory or the turn of an upload."""
-        if body_bytes <= TEXT_BYTES_MAX:
+        is_backup = (request.method, request.path) == ("POST", RESTORE_ROUTE)
+        if body_bytes <= TEXT_BYTES_MAX and not is_backup:
             return nullcontext()
         if isinstance(refusal := self._check_sender(request) or self._authorise(request), Response):
             raise BodyRefused(refusal)
-        return self._uploading
+        return self._spool_backup(body_bytes) if is_backup else self._uploading
+
+    @asynccontextmanager
+    async def _spool_backup(self, body_bytes: int) -> AsyncIterator[Spool]:
+        if self._office.is_open:
+            raise BodyRefused(_redirect("/"))
+        try:
+            with receive_backup(self._office.venue, body_bytes) as spool:
+                yield spool
+        except (LocalError, StorageError) as error:
+            status = HTTPStatus.REQUEST_ENTITY_TOO_LARGE if isinstance(error, BackupTooLarge) else HTTPStatus.CONFLICT
+            raise BodyRefused(self._refuse(status, str(error))) from error
 
     def _check_sender(self, request: Request) -> Response | None:
         """Return a refusal if the headers call for one."""
@@ -149,7 +164,8 @@ class OfficeServer:
         return await trio.to_thread.run_sync(self._page, request, user, abandon_on_cancel=True)
 
     def _post(self, request: Request, user: User) -> Response:
-        data = parse_form(request.headers.get("content-type", ""), request.body)
+        content_type, spool = request.headers.get("content-type", ""), request.spool
+        data = parse_form(content_type, request.body) if spool is None else parse_spooled_form(content_type, spool.file)
         if not self._form_tokens.is_valid(user, data.text("_token")):
             reason = _("this form has expired. Nothing was changed: reload its page")
             return self._refuse(HTTPStatus.FORBIDDEN, reason, request)
@@ -163,6 +179,10 @@ class OfficeServer:
         if detour := self._detour(request.path):
             return _redirect(detour)
         job = Job(user, request.path, self._routes.actions[request.path], data, self._form_page(data))
+        if spool is not None and data.large_file is not None:
+            spool.is_kept = True
+            # The digest omits this file, and after a refusal the same form may come back with another.
+            return _redirect("/job", id=self._jobs.submit(job.id, job))
         return _redirect("/job", id=self._jobs.submit((request.path, data.digest()), job))
 
     def _form_page(self, data: FormData) -> str:
@@ -170,8 +190,8 @@ class OfficeServer:
         return back if back.partition("?")[0] in self._routes.pages and back.isascii() and back.isprintable() else "/"
 
     def _detour(self, path: str) -> str | None:
-        """Allow nothing but creating or opening an event until one is open."""
-        is_first_page = path in {"/create", "/create/open"}
+        """Allow nothing but creating, restoring or opening an event until one is open."""
+        is_first_page = path in {"/create", "/create/open", RESTORE_ROUTE}
         if self._office.is_open:
             return "/" if is_first_page else None
         return None if is_first_page else "/create"

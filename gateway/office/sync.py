@@ -43,6 +43,8 @@ OBSERVE_S: Final = 0.5
 COMPARE_S: Final = 2.0
 CONNECT_S: Final = 5.0
 """The links close whenever the sync steps aside. Their absence is reported only after this long."""
+OUTAGE_S: Final = 20.0
+"""A takeover, a restart of the ledger or the office's own reconnection takes less."""
 REPUBLISH_S: Final = 60.0
 RESUME_S: Final = 0.7
 """A command opens the manager several times in a row. The sync resumes once it has been free for this long."""
@@ -72,6 +74,8 @@ class BackgroundSync:
         self.state: str = _("Starting")
         self.synced_at: float | None = None
         """When the office last had all entries of a connected device or the ledger, in Unix seconds."""
+        self._without_ledger_s = 0.0
+        """Counts only while the sync runs, because a pause says nothing about the ledger."""
         self._reached = (0, False)
         self.reached_serials: set[int] = set()
         """The devices that the last publishing round reached."""
@@ -83,6 +87,11 @@ class BackgroundSync:
         self._round_wanted: threading.Event | None = None
         with suppress(OSError):
             self.synced_at = (self._directory / SYNCED_FILE).stat().st_mtime
+
+    @property
+    def has_lost_ledger(self) -> bool:
+        """True if neither the office nor any device on its network has reached the ledger for `OUTAGE_S`."""
+        return self._without_ledger_s >= OUTAGE_S
 
     @property
     def _settings(self) -> NetworkSettings:
@@ -187,6 +196,8 @@ class BackgroundSync:
     async def _observe(self, device: Device, uplink: OfficeUplink, *, is_connecting: bool) -> None:
         now, status = time.time(), device.node.status(trio.current_time())
         peers = status.peers
+        reaches_ledger = device.site.reaches_ledger(trio.current_time())
+        self._without_ledger_s = 0.0 if reaches_ledger else self._without_ledger_s + OBSERVE_S
         self.confirmations.record(device, [peer.peer for peer in peers if peer.in_step])
         if not (peers or uplink.is_connected):
             state = _("Connecting") if is_connecting else _("No device is connected")

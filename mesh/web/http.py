@@ -14,7 +14,7 @@ from email.utils import formatdate
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 from urllib.parse import parse_qsl, urlsplit
 
 import h11
@@ -31,7 +31,7 @@ JSON: Final = "application/json"
 _RECEIVE_BYTES: Final = 64 * 1024
 SEND_BYTES: Final = 16 * 1024
 """Size of one write. Each completed write extends the inactivity timeout."""
-_FILE_READ_BYTES: Final = 1024 * 1024
+_FILE_CHUNK_BYTES: Final = 1024 * 1024
 _QUERY_FIELDS_MAX: Final = 8
 _LINGER_S: Final = 2.0
 """Time spent discarding a rejected body, so that the client can read the error before the connection is reset."""
@@ -39,6 +39,16 @@ _LINGER_S: Final = 2.0
 
 class BadHttp(PeerError):
     """The peer violated HTTP/1.1 or disconnected in the middle of a message."""
+
+
+@dataclass(slots=True)
+class Spool:
+    """A file that receives a body which is too large for memory. It has a limit of its own."""
+
+    file: IO[bytes]
+    bytes_max: int
+    is_kept: bool = False
+    """Set by a handler that needs the file after the request, and will close it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +59,8 @@ class Request:
     body: bytes
     headers: Mapping[str, str] = field(default_factory=dict)
     """Header names are in lower case."""
+    spool: Spool | None = None
+    """If there is one, it has the body, and `body` is empty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +124,7 @@ async def serve_connection(
         refuse: Builds the response to a malformed, oversized or excess request from a status and a reason.
         body_bytes_max: The largest request body accepted.
         reserve: Entered with each request and the size of its body before that is read, and exited when `handle` has
-            returned. It may raise :class:`BodyRefused`.
+            returned. It may yield a :class:`Spool` for the body, or raise :class:`BodyRefused`.
         slot: The connection's place in a limit, if there is one.
 
     Returns:
@@ -184,12 +196,13 @@ async def _respond(
     client.slot.admit(is_complete=len(client.connection.trailing_data[0]) >= body_bytes)
     async with AsyncExitStack() as stack:
         with client.slot.protect():
-            await stack.enter_async_context(reserve(request, body_bytes))
+            reserved = await stack.enter_async_context(reserve(request, body_bytes))
+        spool = reserved if isinstance(reserved, Spool) else None
         with trio.fail_after(HTTP_SILENCE_S_MAX) as idle_scope:
-            body = await _read_body(client, head, body_bytes_max, idle_scope)
+            body = await _read_body(client, head, body_bytes_max, spool, idle_scope)
         started = trio.current_time()
         with client.slot.protect():
-            response = await handle(replace(request, body=body))
+            response = await handle(replace(request, body=body, spool=spool))
     return response if isinstance(response, ProtocolSwitch) else replace(response, busy_s=trio.current_time() - started)
 
 
@@ -239,23 +252,39 @@ async def _next_event(client: _Client, receive_bytes: int = HTTP_HEAD_BYTES_MAX)
         connection.receive_data(data)
 
 
-async def _read_body(client: _Client, head: h11.Request, body_bytes_max: int, idle_scope: trio.CancelScope) -> bytes:
-    """Read the whole body, extending the timeout whenever data arrives."""
+async def _read_body(
+    client: _Client, head: h11.Request, body_bytes_max: int, spool: Spool | None, idle_scope: trio.CancelScope
+) -> bytes:
+    """Read the whole body, extending the timeout whenever data arrives. Return it, unless it went to `spool`."""
+    if spool is not None:
+        body_bytes_max = spool.bytes_max
     for name, value in head.headers:
         if name == b"content-length" and int(value) > body_bytes_max:
             raise TooLarge(f"a body of {int(value)} bytes exceeds the limit of {body_bytes_max}")
-    body = bytearray()
+    body, received_bytes = bytearray(), 0
     while True:
         match await _next_event(client, _RECEIVE_BYTES):
             case h11.Data(data=data):
                 extend_deadline(idle_scope, HTTP_SILENCE_S_MAX)
                 body += data
-                if len(body) > body_bytes_max:
+                received_bytes += len(data)
+                if received_bytes > body_bytes_max:
                     raise TooLarge(f"the body exceeds the limit of {body_bytes_max} bytes")
+                if spool is not None and len(body) >= _FILE_CHUNK_BYTES:
+                    await _move_to_spool(body, spool)
             case h11.EndOfMessage():
+                if spool is not None:
+                    await _move_to_spool(body, spool)
                 return bytes(body)
             case _:
                 raise BadHttp("the body is truncated")
+
+
+async def _move_to_spool(body: bytearray, spool: Spool) -> None:
+    file = trio.wrap_file(spool.file)
+    await file.write(body)
+    await file.flush()
+    body.clear()
 
 
 async def _send_response(client: _Client, response: Response, *, with_body: bool) -> None:
@@ -274,7 +303,7 @@ async def _send_response(client: _Client, response: Response, *, with_body: bool
     data = connection.send(h11.Response(status_code=response.status, headers=headers, reason=reason)) or b""
     if with_body and response.file is not None:
         async with await trio.open_file(response.file, "rb") as file:
-            while chunk := await file.read(_FILE_READ_BYTES):
+            while chunk := await file.read(_FILE_CHUNK_BYTES):
                 await _send(client, data + (connection.send(h11.Data(data=chunk)) or b""))
                 data = b""
     elif with_body:

@@ -103,7 +103,7 @@ def test_failed_ledger_restarts_and_its_copies_wait_to_be_resumed(venue, tmp_pat
     with running_office(venue) as original:
         original.wait_for("/", "The ledger is running")
         os.kill(int(read_lock_owner(venue / "ledger")), signal.SIGKILL)
-        original.wait_for("/", "The ledger has stopped")
+        assert "unreachable" not in original.wait_for("/", "The ledger has stopped").text
         original.wait_for("/", "The ledger is running")
         restored = restore(original.get("/backup/download").body, tmp_path / "restored")
         assert (restored / "ledger/settlement.db").exists()

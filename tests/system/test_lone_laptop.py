@@ -4,7 +4,6 @@ import re
 import secrets
 import shutil
 import socket
-import subprocess
 from contextlib import closing, contextmanager
 
 import pytest
@@ -137,8 +136,8 @@ def test_event_restored_from_the_last_backup_pays_every_guest(tmp_path, stack, m
     shutil.rmtree(laptop)
 
     spare.mkdir()
-    subprocess.run(["tar", "-xzf", stick], cwd=spare, check=True)
     with running_office(spare / "event") as browser:
+        browser.submit(browser.first_page, "/create/restore", backup=stick.read_bytes())
         resume_and_pay(browser, "\n".join(["wristband,name,iban", *rows]))
         assert "a payout run was exported" in browser.get("/").text
         assert "Back up the event Done" in back_up(browser, stick).text

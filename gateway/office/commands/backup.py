@@ -18,8 +18,8 @@ from mesh.commands.output import echo_lines
 def backup_command(file: Path, venue: Path, ledger_dir: Path | None, *, no_ledger: bool) -> None:
     """Back up the office, its claims and the ledger to the new file FILE. Works while they run.
 
-    To restore, unpack it in an empty directory with 'tar -xzf FILE'. That gives the event directory ./event, and the
-    ledger's device directory ./ledger.
+    To restore, start 'tapmesh office' where there is no event, and choose FILE on its first page. Without a browser,
+    'tar -xzf FILE' in an empty directory gives the event directory ./event, and a separate ledger's ./ledger.
     """
     from gateway.office import backup, backup_status  # noqa: PLC0415 - other commands start without the ledger
 

@@ -11,6 +11,7 @@ from gateway.office.buttons import with_buttons
 from gateway.office.charts import chart_sales
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.hosting import Hosting
+from gateway.office.office import Office
 from gateway.office.payout_steps import Status, Step
 from gateway.office.problem_rows import BACKUP, ProblemRows, count_unfolded
 from gateway.office.progress import Progress
@@ -61,6 +62,7 @@ def overview(visit: Visit) -> Page:
         wording=wording_of(report),
         plain=partial(amount, report),
         **sales,
+        offline_limits=replica.config.limits if _has_outage(visit.office, report) else None,
         sees_problems=sees_problems,
         **(_describe_problems(visit, report, has_sold=has_sold) if sees_problems else {}),
         payments=[payment for payment in replica.payments if payment.night >= report.night][:PAYMENTS_SHOWN],
@@ -70,6 +72,12 @@ def overview(visit: Visit) -> Page:
         is_preparing=steps is not None and not has_sold,
         offers_cash_sale=not has_sold and _lacks_reader(visit.office.hosting),
     )
+
+
+def _has_outage(office: Office, report: NightReport) -> bool:
+    """Return True if the ledger is unreachable and missed. Nobody misses it in a new event, or after the night."""
+    is_needed = bool(report.devices or report.gateways) and not report.is_complete
+    return is_needed and office.sync.has_lost_ledger and not is_ledger_reached(report)
 
 
 def _describe_sales(replica: Replica) -> dict[str, object]:

@@ -59,6 +59,7 @@ def settings(visit: Visit) -> Page:
         describe_default=describe_default,
         describe_hint=describe_hint,
         exposure=venue_exposure(visit.venue, config, tickets),
+        shows_exposure="exposure" in visit.query,
         warning=" ".join(chip_limit_lines(config)),
         rules=rules,
         rules_preview=preview,

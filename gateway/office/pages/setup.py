@@ -1,4 +1,4 @@
-"""Creating the event or opening the last one, and its backup."""
+"""Creating the event, restoring it or opening the last one, and its backup."""
 
 from __future__ import annotations
 
@@ -14,12 +14,16 @@ from gateway.office.backup import find_default_ledger, require_no_move
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import export_backup
 from gateway.office.pages.this_computer import host_ledger, host_register
+from gateway.office.restore import RESTORE_ROUTE, restore_event
 from mesh.errors import LocalError, TapmeshError
+from mesh.office.backup import read_backup_time_ms
 from mesh.office.hosted import keeps_ledger
-from mesh.office.location import is_venue, last_venue
+from mesh.office.location import is_venue, last_venue, remember_venue
 from mesh.office.settings import create_event
 from mesh.office.state import load_office
 from mesh.payments.formats.currencies import known_currency
+from mesh.payments.formatting.labels import format_local_minute
+from mesh.payments.remedies import Caution
 from mesh.payments.views.config.settings import PER_TAP_CAP
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_FILE
 from mesh.shell.system.browser import find_page
@@ -69,6 +73,27 @@ def open_last(form: Submission) -> Done:
     form.office.switch_to(venue)
     trio.from_thread.run(form.office.attach_services)
     return Done(f"Opened the event in {venue}.", to="/")
+
+
+@routes.action(RESTORE_ROUTE, "Restoring the event")
+def restore(form: Submission) -> Done:
+    if form.data.large_file is None:
+        raise LocalError("choose the backup file first")
+    separate_ledger = restore_event(form.data.large_file, form.venue)
+    remember_venue(form.venue)
+    form.office.open_if_created()
+    backup_ms = read_backup_time_ms(form.venue)
+    lines = [f"Restored the event from the backup{f' of {format_local_minute(backup_ms)}' if backup_ms else ''}."]
+    if separate_ledger is not None:
+        lines.append(
+            Caution(
+                f"The backup has a ledger that the office cannot run. It is now in {separate_ledger.absolute()}. Once "
+                "the original is off for good, start it from there, as you did on the old computer."
+            )
+        )
+    elif not keeps_ledger(form.venue):
+        lines.append("It has no ledger. One on a server carries on. If that is lost too, replace it under Devices.")
+    return Done(*lines, to="/")
 
 
 @routes.action("/create", "Creating the event")

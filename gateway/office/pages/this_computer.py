@@ -65,7 +65,20 @@ def resume(form: Submission) -> Done:
         _accept_loss(form)
     for directory in copies:
         _enable(directory)
-    return Done(f"This computer now runs {' and '.join(device.name for device in devices)}.")
+    lines = [f"This computer now runs {' and '.join(device.name for device in devices)}."]
+    if hosting.register.state is HostedState.ABSENT:
+        lines += _describe_lost_registers(form.venue)
+    return Done(*lines)
+
+
+def _describe_lost_registers(venue: Path) -> list[str]:
+    """No backup has the office's register, so explain in advance why it is reported as silent."""
+    return [
+        f"{device.name} was on the old computer, and stays silent. The sales that it had synced are safe. Write it off "
+        "when you close the night."
+        for device in open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
+        if device.name.startswith(REGISTER_NAME)
+    ]
 
 
 @routes.action("/computer/continue", "Looking for devices")

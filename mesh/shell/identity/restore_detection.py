@@ -21,6 +21,8 @@ from mesh.shell.system.files import AlreadyExists, make_new_directory, write_new
 LOCATIONS_DIRECTORY: Final = "here"
 _NO_BIRTH_TIME: Final = "0"
 """The marker that released versions wrote wherever statx gave no birth time. It may have come with a copy."""
+_ELSEWHERE: Final = "0-0"
+"""A marker that matches no file that exists."""
 
 
 class AuthorityOrigin(Enum):
@@ -59,6 +61,16 @@ def record_location(key_file: Path) -> None:
         make_new_directory(key_file.parent / LOCATIONS_DIRECTORY)
     with suppress(AlreadyExists):
         write_new_file(key_file.parent / LOCATIONS_DIRECTORY / identify_file(key_file).name, b"")
+
+
+def mark_as_copy(key_file: Path) -> None:
+    """Make a known copy count as one, even if it predates the markers, or happens to have its original's identity."""
+    directory = key_file.parent / LOCATIONS_DIRECTORY
+    (directory / identify_file(key_file).name).unlink(missing_ok=True)
+    if detect_origin(key_file) is AuthorityOrigin.UNKNOWN:
+        with suppress(AlreadyExists):
+            make_new_directory(directory)
+        write_new_file(directory / _ELSEWHERE, b"")
 
 
 def _read_markers(key_file: Path) -> set[str]:

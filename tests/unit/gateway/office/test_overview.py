@@ -6,9 +6,11 @@ from dataclasses import replace
 
 import pytest
 
+from gateway.office.pages.overview import _has_outage
 from gateway.office.problem_rows import ProblemRows, count_unfolded
 from gateway.office.progress import Progress
 from gateway.office.roles import ORGANISER, OfficeRole, User
+from gateway.office.sync import BackgroundSync
 from gateway.office.unheard import Unheard
 from gateway.office.zone_rows import Route, describe_reach, zone_rows
 from mesh.payments.remedies import WriteOff
@@ -222,3 +224,15 @@ def test_register_that_can_be_written_off_keeps_its_button_for_those_who_may():
     assert row.link == ("Write off", "/closing?device=Lake+bar")
     (row,) = arrange(night, User("Desk", OfficeRole.HELP_DESK))
     assert row.link is None and row.needs_organiser
+
+
+def test_outage_is_stated_only_while_the_ledger_is_unreachable_and_needed(browser, overview, monkeypatch):
+    report = browser.office.loader.latest.report
+    unreached = replace(report, gateways=())
+    monkeypatch.setattr(BackgroundSync, "has_lost_ledger", False)
+    assert not _has_outage(browser.office, unreached), "a takeover"
+    monkeypatch.setattr(BackgroundSync, "has_lost_ledger", True)
+    assert _has_outage(browser.office, unreached)
+    assert not _has_outage(browser.office, report), "a gateway still forwards"
+    assert not _has_outage(browser.office, replace(unreached, devices=())), "a new event"
+    assert not _has_outage(browser.office, replace(complete_night(), gateways=()))
