@@ -98,8 +98,6 @@ class OfficeServer:
 
     @asynccontextmanager
     async def _spool_backup(self, body_bytes: int) -> AsyncIterator[Spool]:
-        if self._office.is_open:
-            raise BodyRefused(_redirect("/"))
         try:
             with receive_backup(self._office.venue, body_bytes) as spool:
                 yield spool

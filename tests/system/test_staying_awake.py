@@ -107,4 +107,4 @@ def test_ledger_warns_and_runs_if_the_desktop_refuses(venue, bus, command, optio
 def test_office_shows_its_ledgers_warning(venue, bus):
     with running_office(venue) as browser:
         page = browser.wait_for("/", WARNING)
-        assert "does not go to sleep" not in page.text
+        assert "not to go to sleep" not in page.text
