@@ -26,6 +26,7 @@ from mesh.office.ledger_link import sync_after_round
 from mesh.office.publishing import PublishingRound
 from mesh.office.registry_recovery import recover_registry
 from mesh.office.venue import build_bootstrap
+from mesh.payments.device.connection import TAKEOVER_S, Connection
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.service.status import StatusReporter
 from mesh.payments.service.status_socket import StatusSocketError, serve_status
@@ -43,8 +44,6 @@ OBSERVE_S: Final = 0.5
 COMPARE_S: Final = 2.0
 CONNECT_S: Final = 5.0
 """The links close whenever the sync steps aside. Their absence is reported only after this long."""
-OUTAGE_S: Final = 20.0
-"""A takeover, a restart of the ledger or the office's own reconnection takes less."""
 REPUBLISH_S: Final = 60.0
 RESUME_S: Final = 0.7
 """A command opens the manager several times in a row. The sync resumes once it has been free for this long."""
@@ -75,7 +74,7 @@ class BackgroundSync:
         self.synced_at: float | None = None
         """When the office last had all entries of a connected device or the ledger, in Unix seconds."""
         self._without_ledger_s = 0.0
-        """Counts only while the sync runs, because a pause says nothing about the ledger."""
+        """Counts only while the sync runs. The site cannot count this, because each command reopens the device."""
         self._reached = (0, False)
         self.reached_serials: set[int] = set()
         """The devices that the last publishing round reached."""
@@ -90,8 +89,8 @@ class BackgroundSync:
 
     @property
     def has_lost_ledger(self) -> bool:
-        """True if neither the office nor any device on its network has reached the ledger for `OUTAGE_S`."""
-        return self._without_ledger_s >= OUTAGE_S
+        """True if neither the office nor any device on its network has reached the ledger for `TAKEOVER_S`."""
+        return self._without_ledger_s >= TAKEOVER_S
 
     @property
     def _settings(self) -> NetworkSettings:
@@ -196,8 +195,8 @@ class BackgroundSync:
     async def _observe(self, device: Device, uplink: OfficeUplink, *, is_connecting: bool) -> None:
         now, status = time.time(), device.node.status(trio.current_time())
         peers = status.peers
-        reaches_ledger = device.site.reaches_ledger(trio.current_time())
-        self._without_ledger_s = 0.0 if reaches_ledger else self._without_ledger_s + OBSERVE_S
+        is_online = device.site.connection is Connection.ONLINE
+        self._without_ledger_s = 0.0 if is_online else self._without_ledger_s + OBSERVE_S
         self.confirmations.record(device, [peer.peer for peer in peers if peer.in_step])
         if not (peers or uplink.is_connected):
             state = _("Connecting") if is_connecting else _("No device is connected")

@@ -32,7 +32,7 @@ def has_posted(venue, *, top_ups_minor, sales_minor):
 
 
 def test_spare_settles_every_sale_once_from_a_backup_that_has_none(tmp_path, stack, monkeypatch):
-    monkeypatch.setattr(sync, "OUTAGE_S", 1.0)
+    monkeypatch.setattr(sync, "TAKEOVER_S", 1.0)
     laptop, spare = tmp_path / "laptop/event", tmp_path / "spare/event"
     laptop.parent.mkdir()
     spare.parent.mkdir()

@@ -5,7 +5,8 @@ that the simulator saw on chips, including torn writes that no log has. An updat
 violation, except in two cases, which are counted:
 
 * A *late correction*: the bar would decline the record too if it had only the ledger's revocations, decisions and
-  forks. A later update must lift the restriction.
+  forks. A later update must lift the restriction. Likewise if a tap really overwrote the record, and its order was
+  cancelled afterwards: the ledger may have the tap before its abort.
 * An *unlogged branch*: the wristband's history has really forked, and no valid tap wrote the record or its parent. The
   bar cannot link such a record to the history, whereas its seq shows that another branch has passed it.
 """
@@ -104,12 +105,18 @@ class StandingsOracle:
                 continue
             if is_declined(chip.standing_in(self.logs.cards)):
                 self.counts["outdated_records"] += 1
-            elif is_declined(chip.standing_in(as_ledger_trusts())):
+            elif is_declined(chip.standing_in(as_ledger_trusts())) or self._was_overwritten_by_aborted_tap(chip):
                 self.counts["late_corrections"] += 1
             elif _is_on_unlogged_branch(chip, as_ledger_trusts()):
                 self.counts["unlogged_branches"] += 1
             else:
                 self.violations.append(f"an update calls {chip} outdated, but a bar with all logs accepts it")
+
+    def _was_overwritten_by_aborted_tap(self, chip: ChipRecord) -> bool:
+        cards = self.logs.cards
+        aborted = (tap for tap in cards.account(chip.card).uncounted if cards.is_aborted(tap))
+        written = tuple(tap.written for tap in aborted if chip.digest.startswith(tap.consumed))
+        return any(other.digest.startswith(written) for other in self.records_of(chip.card))
 
     # -- Once the logs have met ------------------------------------------------------------------------------------
 
