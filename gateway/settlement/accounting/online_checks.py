@@ -14,7 +14,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import takewhile
+from itertools import chain, takewhile
 
 from gateway.settlement.accounting.authorisation import (
     CheckDecision,
@@ -24,10 +24,11 @@ from gateway.settlement.accounting.authorisation import (
     find_writer,
 )
 from gateway.settlement.accounting.ledger import records_of
-from gateway.settlement.accounting.logs import LedgerLogs
+from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.results import DecidedChecks
 from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.log_flags import is_acknowledgement_log
 from mesh.errors import PeerError
 from mesh.limits import CHECKS_PER_DEVICE_MAX, CHECKS_PER_LOG_MAX
 from mesh.payments.entries.approval_release import APPROVAL_RELEASE
@@ -61,8 +62,6 @@ class OnlineCheckTable:
         """Decided checks, oldest change first."""
         self._consumers: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """Checked wristbands, keyed by the hash prefix of each record that their taps consumed."""
-        self._found_spent: set[tuple[bytes, bytes]] = set()
-        """The checks that are SPENT by a decision since this ledger was opened, and that were not released."""
         self._count_by_log: Counter[int] = Counter()
         self._count_by_device: Counter[int | None] = Counter()
         for row in sorted(rows.held(CheckRow), key=lambda row: row.changed):
@@ -86,14 +85,17 @@ class OnlineCheckTable:
         Only the logs of managers, and of the devices that have an open approval, are read.
         """
         devices = self._devices_with_open_approvals()
-        if not devices:
-            return
-        logs = [
-            log
-            for log in self._logs.by_id.values()
-            if log.lane is Lane.CONTROL
-            and (log.context.author.key_id in devices or Role.MANAGER in log.certificate.roles)
-        ]
+        if devices:
+            yield from self._read_releases(lambda log: log.context.author.key_id in devices or _is_managers(log))
+
+    def _is_released(self, approval: Approval) -> bool:
+        """The device's own logs are read first, because a manager rarely releases anything."""
+        by_device = self._read_releases(lambda log: log.context.author.key_id == approval.device)
+        return any(released == approval for released, _ in chain(by_device, self._read_releases(_is_managers)))
+
+    def _read_releases(self, is_wanted: Callable[[LedgerLog], bool]) -> Iterator[tuple[Approval, int]]:
+        control = (log for log in self._logs.by_id.values() if log.lane is Lane.CONTROL)
+        logs = [log for log in control if is_wanted(log) and not is_acknowledgement_log(log.genesis)]
         for log, entry in self._logs.entries_of(logs, {Kind.APPROVAL_RELEASE}):
             with suppress(InvalidEntry):
                 yield APPROVAL_RELEASE.read_valid(entry.body, log.genesis, self._logs.root), log.number
@@ -137,7 +139,6 @@ class OnlineCheckTable:
     def release(self, approval: Approval, log: int) -> bool:
         """End an approval, even if its request has not arrived. Return True if that is new."""
         self._add_row(approval.card, approval.subject, log)
-        self._found_spent.discard((approval.card, approval.subject))
         row = self._by_wristband.get(approval.card, {}).get(approval.subject)
         if row is None or row.verdict == CheckVerdict.SPENT:
             return False
@@ -150,8 +151,10 @@ class OnlineCheckTable:
         row = self._by_wristband.get(response.card, {}).get(response.record_hash)
         if published.granted is None:
             return False
-        # A restored ledger may get the request first, and find its record outdated by now. The grant still holds.
-        if row is not None and row.is_final and (row.card, row.record_hash) not in self._found_spent:
+        if row is not None and row.granted is not None:
+            return False
+        # A restored ledger may get the request first, and find its record outdated by now. Only a release ends a grant.
+        if row is not None and row.is_final and self._is_released(published.granted):
             return False
         try:
             signer = verify_check_response(body, self._logs.root).signer
@@ -159,7 +162,6 @@ class OnlineCheckTable:
             return False
         if signer.serial in self._logs.trust.revocations:
             return False
-        self._found_spent.discard((response.card, response.record_hash))
         self._decide(row or published, CheckDecision(response.verdict, response.allowed_minor))
         return True
 
@@ -207,8 +209,6 @@ class OnlineCheckTable:
             if decision is not None and _needs_update(row, decision):
                 decided = self._decide(row, decision)
                 reserved_minor += self._reserved_minor(decided, transactions)
-                if decision.verdict is CheckVerdict.SPENT:
-                    self._found_spent.add((wristband, row.record_hash))
 
     def _outdated_verdict(
         self, row: CheckRow, account: WristbandAccount, cards: Wristbands, *, is_aborted: bool
@@ -281,6 +281,10 @@ class OnlineCheckTable:
         if writer is None:
             return 0
         return decode_record(self._logs.tap(writer).written[:RECORD_BYTES]).balance
+
+
+def _is_managers(log: LedgerLog) -> bool:
+    return Role.MANAGER in log.certificate.roles
 
 
 def _needs_update(row: CheckRow, decision: CheckDecision) -> bool:

@@ -268,6 +268,7 @@ def test_restored_ledger_keeps_a_grant_whose_record_is_outdated_by_now(site, chi
     # The request returns before its response.
     for logs in ([site.config, a.log, b.log], [a.control], [site.gateway.log]):
         site.ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
+        site.restart_ledger()
     (check,) = site.ledger.answered(0, 9).questions
     assert (check.granted is None) == is_released
 
