@@ -102,7 +102,7 @@ _CEILINGS: Final[Mapping[Operation, str]] = {
     Operation.PAYOUT: _("This payout needs an online check").vary(for_void="This void needs an online check"),
     Operation.REISSUE: _("This transfer needs an online check"),
 }
-"""The texts for operations other than a sale, in place of those for `Limit.CEILING` and for doubts."""
+"""The texts for operations other than a sale, in place of those for `Limit.CEILING` and `Doubt.BALANCE`."""
 
 
 _VERDICTS: Final[Mapping[CheckVerdict, str]] = {
@@ -218,6 +218,6 @@ def reserved_elsewhere(reserved: str) -> DeclineText:
 
 
 def _describe_cause(operation: Operation, cause: CheckCause) -> str:
-    if cause is Limit.CEILING or isinstance(cause, Doubt):
+    if cause is Limit.CEILING or cause is Doubt.BALANCE:
         return _CEILINGS.get(operation, _CAUSES[cause])
     return _CAUSES[cause]

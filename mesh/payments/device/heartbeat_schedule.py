@@ -63,10 +63,16 @@ class HeartbeatSchedule:
         """The time of the next heartbeat; infinite if the quota allows no more."""
         return min(self._periodic_s, self._early_s) if self._usage.share < QUOTA_SHARE_MAX else math.inf
 
-    def set_changed(self, has_changed: bool, now_s: float) -> None:
-        """Request an early heartbeat, or withdraw the request. The first heartbeat is never early."""
+    def set_changed(self, has_changed: bool, now_s: float, *, has_reconnected: bool = False) -> None:
+        """Request an early heartbeat, or withdraw the request. The first heartbeat is never early.
+
+        An uplink that works again waits for no token, because the whole site reports an outage until it says so. Each
+        such heartbeat follows one that did wait.
+        """
         if not has_changed or not self._interval_s:
             self._early_s = math.inf
+        elif has_reconnected:
+            self._early_s = min(self._early_s, now_s + EARLY_DELAY_S)
         elif self._early_s == math.inf:
             token_s = self._written_s + (1 - self._tokens) * self._refill_s
             self._early_s = max(now_s + EARLY_DELAY_S, token_s)

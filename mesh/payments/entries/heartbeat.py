@@ -83,6 +83,11 @@ class Heartbeat:
     """None if the author has no upstream."""
 
     @property
+    def has_uplink(self) -> bool:
+        """True if it reports a working uplink."""
+        return self.uplink is not None and self.uplink.down_s is None
+
+    @property
     def is_relayed(self) -> bool:
         """True if the author reaches the ledger only through a phone's mobile data."""
         return RELAY_MARKER in self.contacts

@@ -66,8 +66,8 @@ class Site:
         self._stall_due_s = math.inf
         self._paths: set[int] = set()
         """The devices through which the ledger was reached at the last review."""
-        self._acknowledgers: set[int] = set()
-        """The devices whose acknowledgements have arrived since the start or the last stall."""
+        self._acknowledgers: dict[bytes, DeviceCertificate] = {}
+        """The devices whose acknowledgements have arrived since the start or the last stall, by key id."""
         self._suspects: dict[int, float] = {}
         """Until when each device is ignored, because entries did not settle while it claimed to work."""
 
@@ -121,11 +121,18 @@ class Site:
         return sum(max(0, head.seq - safe_seq(log.log_id)) for log in logs for head in log.heads())
 
     def find_paths(self, members: Iterable[LogHeartbeats]) -> Iterator[DeviceCertificate]:
-        """Yield the members that claim to carry, and the offices that do, which write no heartbeats."""
-        yield from (log.device for log in members if log.is_carrier)
-        for peer in self._node.links.values():
-            if Role.MANAGER in peer.roles and peer.serial in self._acknowledgers:
-                yield peer
+        """Yield the members that claim to carry, and the linked devices that do without heartbeats, like an office."""
+        linked = {key_id(peer.log_key) for peer in self._node.links.values()}
+        reporting = set()
+        for log in members:
+            if log.is_carrier:
+                yield log.device
+            reporting.add(log.device.serial)
+            if Role.COURIER not in log.device.roles:
+                linked.update(link.peer for link in log.newest.links)
+        for party, device in self._acknowledgers.items():
+            if party in linked and device.serial not in reporting and device.serial != self._own.serial:
+                yield device
 
     def is_suspect(self, serial: int, now_s: float) -> bool:
         return now_s < self._suspects.get(serial, now_s)
@@ -202,7 +209,7 @@ class Site:
                 continue  # What was stored before the start says nothing about the present.
             elif is_acknowledgement_log(log.genesis):
                 self.acknowledged_at_s = now_s
-                self._acknowledgers.add(log.genesis.certificate.serial)
+                self._acknowledgers[key_id(log.genesis.certificate.log_key)] = log.genesis.certificate
                 self._suspects.pop(log.genesis.certificate.serial, None)
             elif log.genesis.lane is Lane.MONEY and (heads := log.heads()):
                 self.progress.on_grown(log.log_id, max(heads).seq, now_s)

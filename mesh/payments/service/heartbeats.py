@@ -54,7 +54,9 @@ class HeartbeatWriter:
                 self._down_since_s = None
             elif self._down_since_s is None:
                 self._down_since_s = now_s
-            self._schedule.set_changed(self._previous is not None and self._is_outdated(self._previous), now_s)
+            if (previous := self._previous) is not None:
+                has_reconnected = self._has_uplink(now_s) and not previous.has_uplink
+                self._schedule.set_changed(self._is_outdated(previous), now_s, has_reconnected=has_reconnected)
             if self._device.neighbours.has_phone_since(polled_s) and not self._device.site.is_relayed(now_s):
                 self._schedule.on_phone(now_s)
             if now_s >= self._schedule.due_s:
@@ -73,6 +75,9 @@ class HeartbeatWriter:
             or 1000 * abs(previous.skew_s - self._skew_s()) > 2 * CLOCK_NOISE_MS
             or has_moved(self._previous_clocks, self._clocks())
         )
+
+    def _has_uplink(self, now_s: float) -> bool:
+        return self._device.site.is_relayed(now_s) or (bool(self._device.uplinks) and self._down_since_s is None)
 
     def _has_uplink_changed(self, previous: Heartbeat) -> bool:
         is_relayed = self._device.site.is_relayed(trio.current_time())

@@ -94,7 +94,9 @@ class _Reporter:
         linked = {key_id(peer.log_key) for peer in process.node.links.values()}
         uplink = next((UplinkState(None if own.reached else 0, 0) for own in process.uplinks), None)
         has_new_path = not process.site.carriers.isdisjoint(linked - self._linked) or (linked and not self._linked)
-        self._schedule.set_changed(bool(has_new_path or self._linked - linked or uplink != self._uplink), now_s)
+        has_changed = bool(has_new_path or self._linked - linked or uplink != self._uplink)
+        has_reconnected = uplink != self._uplink and any(own.reached for own in process.uplinks)
+        self._schedule.set_changed(has_changed, now_s, has_reconnected=has_reconnected)
         if now_s >= self._schedule.due_s:
             if process.is_metered and not self._has_written:
                 process.append(Lane.TELEMETRY, Kind.METERED, METERED_BODY)

@@ -47,7 +47,7 @@ class LogHeartbeats:
     @property
     def has_uplink(self) -> bool:
         """True if the newest reports a working uplink."""
-        return self.newest.uplink is not None and self.newest.uplink.down_s is None
+        return self.newest.has_uplink
 
     @property
     def is_carrier(self) -> bool:

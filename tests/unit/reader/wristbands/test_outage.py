@@ -38,6 +38,12 @@ def test_top_up_that_could_not_be_spent_is_declined_at_once(bar, spent):
     )
 
 
+def test_top_up_of_a_blocked_wristband_names_the_block(world, bar):
+    chip, bar.backing = world.chip(500), replace(NO_LEDGER, is_blocked_elsewhere=True)
+    (red,) = reds(tap(bar, chip, Operation.TOP_UP, 500))
+    assert "This wristband was reported as copied" in red.refusal.explanation
+
+
 def test_top_up_waits_for_a_check_during_a_takeover(bar, spent):
     bar.backing = SettlementStatus(connection=Connection.CONNECTING)
     assert notices(tap(bar, spent, Operation.TOP_UP, 500)) == [TapNotice.CHECK_NEEDED]

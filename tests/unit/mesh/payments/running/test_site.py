@@ -8,6 +8,7 @@ import trio
 
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.log_flags import LogFlag
 from mesh.payments.device.connection import TAKEOVER_S
 from mesh.payments.running.device import open_device
 from mesh.payments.running.site import Site
@@ -23,6 +24,10 @@ VENUE = Venue()
 TILL, PEER = VENUE.device("till", Role.TILL), VENUE.device("bar", Role.READER)
 
 
+def receive(device, log):
+    device.post(BatchImported(parse_genesis(log.entries[0], device.root), validate_batch(log.log_id, log.entries)))
+
+
 @asynccontextmanager
 async def watching(tmp_path, zone="north"):
     """Run a till with one peer, in a venue whose zone Süd has a courier interval. Yield it and its links."""
@@ -32,8 +37,7 @@ async def watching(tmp_path, zone="north"):
     office.append(Kind.VENUE_CHANGE, make_change([initial], office.log_id, ConfigEdit(courier_zones=(("Süd", 30),))))
     directory = TILL.write_directory(tmp_path / "till")
     async with open_device(directory, zone=zone, surroundings=runtime(10**6)) as device, trio.open_nursery() as tasks:
-        genesis = parse_genesis(office.entries[0], device.root)
-        device.post(BatchImported(genesis, validate_batch(office.log_id, office.entries)))
+        receive(device, office)
         node, links = device.node, {1: PEER.certificate}
         linked = SimpleNamespace(links=links, frontier=node.frontier, zone=node.zone, backlog=node.backlog)
         device.site = Site(device.certificate, linked, device.views, device.uplinks)
@@ -82,6 +86,18 @@ def test_device_with_a_path_of_its_own_is_online_without_peers(tmp_path, path):
             else:
                 device.site.on_relayed(trio.current_time() + 100)
             assert await connection_after(device, 60) == "online"
+
+    run_virtually(scenario)
+
+
+def test_peer_without_heartbeats_is_a_path_once_it_has_published_an_acknowledgement(tmp_path):
+    async def scenario():
+        async with watching(tmp_path) as (device, links):
+            assert await connection_after(device, 60) == "no_ledger"
+            receive(device, LogWriter(PEER, Lane.CONTROL, flags=LogFlag.ACKNOWLEDGEMENTS))
+            assert await connection_after(device, 60) == "online"
+            links[1] = VENUE.device("other bar", Role.READER).certificate
+            assert await connection_after(device, 60) == "no_ledger"
 
     run_virtually(scenario)
 

@@ -72,6 +72,27 @@ def test_failed_uplink_lost_peer_and_phone_are_reported_before_the_next_heartbea
     run_virtually(scenario)
 
 
+def test_uplink_that_works_again_is_reported_however_often_it_has_failed(tmp_path):
+    async def scenario():
+        async with beating(BAR.write_directory(tmp_path / "bar")) as device:
+            for number in range(200):
+                device.devices.add(VENUE.device(f"other {number}", Role.READER).certificate)
+            device.uplinks.append(uplink := SimpleNamespace(reached=True, remaining=lambda: 0))
+            await trio.sleep(700)
+            device.neighbours.on_link_ended(PEER.certificate, trio.current_time(), has_failed=True)
+            await trio.sleep(5)
+            before = device.entries_held
+            for _ in range(10):
+                uplink.reached = False
+                await trio.sleep(10)
+                uplink.reached = True
+                await trio.sleep(5)
+                assert newest(device).has_uplink
+            assert device.entries_held - before <= 6
+
+    run_virtually(scenario)
+
+
 def test_standby_and_the_links_of_a_carrier_are_reported_early(tmp_path):
     async def scenario():
         async with beating(BAR.write_directory(tmp_path / "bar")) as device:
