@@ -12,6 +12,7 @@ class Situation(StrEnum):
     """What the display knows but a message's author does not. The values are the keywords of `Message.vary`."""
 
     AT_TILL = auto()  # A bar would send the guest here.
+    BY_CARD = auto()  # A bank card was charged before the tap.
     FOR_TICKET = auto()  # A ticket's credit involves no cash.
     FOR_VOID = auto()  # The void of a top-up is authorised as a payout.
     NO_CHARGE = auto()  # The guest pays nothing for a void, credit, payout or transfer.

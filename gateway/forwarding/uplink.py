@@ -26,6 +26,7 @@ from gateway.upstreams.discovery import discover_ledgers, with_interface_name
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient, parse_upstream
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
+from mesh.payments.entries.health import Fault, FaultCode
 from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.formats.ledger_address import LEDGER_PORT
 from mesh.payments.formats.rules_history import rules_of
@@ -117,6 +118,7 @@ class Uplink:
         """Carry or stand by until cancelled."""
         device = self._device
         device.alerts.add_source(self._alerts)
+        device.faults.add_source(self._faults)
         async with trio.open_nursery() as self._nursery:
             await self.review()
             task_status.started()
@@ -272,6 +274,11 @@ class Uplink:
         if all(known in self.senders and self.senders[known].last_error for known in previous):
             self._verified = {known: one for known, one in self._verified.items() if one != serial} | {address: serial}
             await self.review()
+
+    def _faults(self) -> list[Fault]:
+        """The heartbeat reports a working uplink even then, so nothing else would tell the office."""
+        is_blocked = any(sender.epochs is not None and sender.epochs.warning() for sender in self.senders.values())
+        return [Fault(FaultCode.NOT_SETTLING)] if is_blocked else []
 
     def _alerts(self) -> Iterator[Alert]:
         for address, sender in self.senders.items():

@@ -97,9 +97,13 @@ def unpack_backup(file: IO[bytes], directory: Path) -> None:
 
 def _open_archive(reader: _LimitedReader) -> tarfile.TarFile:
     try:
-        return tarfile.TarFile(fileobj=cast("IO[bytes]", reader))
+        archive = tarfile.TarFile(fileobj=cast("IO[bytes]", reader))
     except tarfile.ReadError as error:
         raise ForeignFile("it is no tar archive") from error
+    # Unless it is at the very start of its file, an invalid first header passes for the archive's end.
+    if next(iter(archive), None) is None:
+        raise ForeignFile("it is no tar archive")
+    return archive
 
 
 def _read_members(archive: tarfile.TarFile, reader: _LimitedReader, directory: Path) -> Iterator[tarfile.TarInfo]:

@@ -308,6 +308,8 @@ def notice_style(notice: AnyNotice, operation: Operation | None = None) -> Notic
 def in_context(text: str, tap: Basket | Intent | Amber | None, abilities: Abilities) -> str:
     """Adapt a text about a tap to this register's roles and to the operation, in that order of precedence."""
     situations = [Situation.AT_TILL] if Role.TILL in abilities.roles else []
+    if isinstance(tap, Basket | Intent) and tap.is_paid_by_card:
+        situations.append(Situation.BY_CARD)
     if tap is not None and (tap.is_ticket if isinstance(tap, Amber) else tap.credit is not None):
         situations.append(Situation.FOR_TICKET)
     elif tap is None or tap.operation in {None, Operation.SALE, *TOP_UPS}:

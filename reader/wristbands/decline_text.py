@@ -128,9 +128,9 @@ _SALE: Final = _OfflineAdvice(
 )
 _UNANSWERED: Final[Mapping[Operation, _OfflineAdvice]] = {
     Operation.TOP_UP: _OfflineAdvice(
-        staff=_("Take no money. Send the guest to a till that is online."),
+        staff=_("Take no money. Send the guest to a till that is online.").vary(by_card="Cancel the top-up."),
         attendee=_("Your wristband was not topped up. Please keep your money and try another till."),
-        unknown=_("Take no money. Send the guest to the office."),
+        unknown=_("Take no money. Send the guest to the office.").vary(by_card="Cancel the top-up."),
     ),
     Operation.PAYOUT: _OfflineAdvice(
         staff=_("Do not pay out. Try again later, or send the guest to the office.").vary(
@@ -175,9 +175,12 @@ def check_unanswered(operation: Operation, cause: CheckCause, settlement: Settle
         problem = _("{limit}, and the ledger is unreachable.")
     else:
         problem = _("{limit}, and the server has not responded.")
-    if operation is Operation.TOP_UP and settlement.connection is Connection.NO_LEDGER:  # No till here is online.
-        action = _("Take no money. Try again later.")
-        attendee = _("Your wristband was not topped up. Please keep your money and come back later.")
+    if settlement.connection is Connection.NO_LEDGER:  # No other register of this site would do better.
+        if operation is Operation.TOP_UP:
+            action = _("Take no money. Try again later.").vary(by_card="Cancel the top-up.")
+            attendee = _("Your wristband was not topped up. Please keep your money and come back later.")
+        elif operation is Operation.SALE:
+            attendee = _("Your wristband cannot be checked right now. Please pay another way.")
     reason = problem.format(limit=_describe_cause(operation, cause))
     if settlement.reserved_minor:
         reason = _("Another reader has reserved part of its balance.")
@@ -218,6 +221,8 @@ def reserved_elsewhere(reserved: str) -> DeclineText:
 
 
 def _describe_cause(operation: Operation, cause: CheckCause) -> str:
-    if cause is Limit.CEILING or cause is Doubt.BALANCE:
+    # A top-up that would use the last offline tap is declined, although that limit is not reached yet.
+    is_future_limit = operation is Operation.TOP_UP and cause is Limit.TAPS
+    if is_future_limit or cause is Limit.CEILING or cause is Doubt.BALANCE:
         return _CEILINGS.get(operation, _CAUSES[cause])
     return _CAUSES[cause]

@@ -9,7 +9,7 @@ import trio
 from gateway.office import sync
 from gateway.office.restore import RESTORE_ROUTE
 from mesh.core.kinds import Role
-from mesh.office.venue import enrol_locally
+from mesh.office.venue import enrol_locally, read_config
 from mesh.shell.net.network import Endpoint
 from tests.support.office import running_office
 from tests.support.processes.deployment import HOST, Reader, ledger_report, peer_option, port_of
@@ -37,12 +37,14 @@ def test_spare_settles_every_sale_once_from_a_backup_that_has_none(tmp_path, sta
     laptop.parent.mkdir()
     spare.parent.mkdir()
     with running_office(laptop) as browser:
-        browser.submit(browser.first_page, "/create", name="Riverside", zones="north,south")
+        browser.submit(browser.first_page, "/create", name="Riverside", zones="south,north")
         browser.wait_for("/", "The ledger is running. The register is running")
+        zones = dict(read_config(laptop).device_zones)
+        assert zones["Office ledger"] == zones["Office register"] == "south", "the first that was entered"
         backup = browser.get("/backup/download").body
         hosted = [f"--peer={peer}" for peer in browser.office.hosting.peers()]
-        till = start_register(laptop, "Till", Role.TILL, "north", stack, *hosted)
-        bar = start_register(laptop, "Bar", Role.READER, "south", stack, peer_option(till.program))
+        till = start_register(laptop, "Till", Role.TILL, "south", stack, *hosted)
+        bar = start_register(laptop, "Bar", Role.READER, "north", stack, peer_option(till.program))
         assert till.tap("topup 50.00")["event"] == bar.tap("sale 5.00")["event"] == "green"
         eventually(lambda: has_posted(laptop, top_ups_minor=5000, sales_minor=500))
     shutil.rmtree(laptop)

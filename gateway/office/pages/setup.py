@@ -100,9 +100,9 @@ def restore(form: Submission) -> Done:
 def create(form: Submission) -> Done:
     def add_devices(venue: Path) -> None:
         if form.flag("keep_ledger"):
-            host_ledger(venue)
+            host_ledger(venue, zones[0])
         if form.flag("be_register"):
-            host_register(venue)
+            host_register(venue, zones[0])
 
     currency = known_currency(form.text("currency")).code
     zones = [zone.strip() for zone in form.text("zones").split(",") if zone.strip()] or [_DEFAULT_ZONE]

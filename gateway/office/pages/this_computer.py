@@ -28,16 +28,16 @@ LEDGER_NAME: Final = "Office ledger"
 routes = Routes()
 
 
-def host_ledger(venue: Path) -> None:
-    _host(venue / LEDGER_DIRECTORY, LEDGER_NAME, "server")
+def host_ledger(venue: Path, zone: str | None = None) -> None:
+    _host(venue / LEDGER_DIRECTORY, LEDGER_NAME, "server", zone)
 
 
-def host_register(venue: Path) -> str:
+def host_register(venue: Path, zone: str | None = None) -> str:
     """Return its name. After a restore, the lost computer's register still has the first choice."""
     taken = {folded_name(device.name) for device in open_authority(venue / AUTHORITY_DIRECTORY).active_devices()}
     names = chain([REGISTER_NAME], (f"{REGISTER_NAME} {number}" for number in count(2)))
     name = next(name for name in names if folded_name(name) not in taken)
-    _host(venue / REGISTER_DIRECTORY, name, "both")
+    _host(venue / REGISTER_DIRECTORY, name, "both", zone)
     return name
 
 
@@ -95,9 +95,12 @@ def _accept_loss(form: Submission) -> None:
     continue_from_backup(form.venue)
 
 
-def _host(directory: Path, name: str, kind: str) -> None:
+def _host(directory: Path, name: str, kind: str, zone: str | None) -> None:
+    """Without a `zone`, a register goes where this computer's ledger is."""
     venue = directory.parent
-    trio.run(enrol_locally, venue, directory, name, DEVICE_KINDS[kind].roles, read_config(venue).zones[0])
+    config = read_config(venue)
+    zone = zone or config.zone_of(LEDGER_NAME) or config.zones[0]
+    trio.run(enrol_locally, venue, directory, name, DEVICE_KINDS[kind].roles, zone)
     _enable(directory)
 
 

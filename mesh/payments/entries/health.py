@@ -45,6 +45,7 @@ class FaultCode(StrEnum):
     KEY_MISSING = "key_missing"
     NFC_READER_LOST = "nfc_reader_lost"
     NO_LEDGER = "no_ledger"
+    NOT_SETTLING = "not_settling"
 
 
 class Fault(NamedTuple):

@@ -140,6 +140,10 @@ def _describe(  # noqa: PLR0911  (one for each code)
         case FaultCode.NO_LEDGER:
             text = f"{name} has found no ledger, so it cannot upload sales. They stay queued."
             return text, "Start the settlement service on its network, or enter the ledger's address in the office."
+        case FaultCode.NOT_SETTLING:
+            text = f"{name} reaches a ledger, but sales do not count as settled, so offline limits do not renew."
+            remedy = "If the ledger was restored on two computers, stop one of them for good, and restart the other."
+            return text, f"{remedy} If it was replaced, revoke the old one. {status}"
         case _:
             return f"{name} reports a fault that this version of tapmesh does not know: {fault.code}.", status
 

@@ -86,6 +86,7 @@ def test_first_page_restores_after_a_refusal_and_starts_no_ledger(backup, venue)
     with running_office(venue) as browser:
         assert "Choose the backup file first" in browser.submit(browser.first_page, RESTORE_ROUTE).text
         assert "This backup is damaged" in upload(browser, backup[:-100]).text
+        assert "This is not a backup of an event" in upload(browser, b"PK\x03\x04" * 1000).text
         assert not list(venue.parent.iterdir())
 
         page = upload(browser, backup)

@@ -7,10 +7,12 @@ import pytest
 from mesh.core.kinds import Operation
 from mesh.payments.device.connection import Connection
 from mesh.payments.formats.offline_limits import ConfiguredLimits, Limit
-from reader.tap.events import TapNotice
+from reader.payments.handler import Pay
+from reader.tap.events import CardCharged, TapNotice
 from reader.wristbands.offline_limits import SettlementStatus
 from reader.wristbands.refusal import DeclineReason
 from tests.support.register.checkout import greens, notices, reds
+from tests.support.register.orders import CARD, told
 
 NO_LEDGER = SettlementStatus(connection=Connection.NO_LEDGER)
 
@@ -36,6 +38,24 @@ def test_top_up_that_could_not_be_spent_is_declined_at_once(bar, spent):
     assert red.refusal.explanation == (
         "Take no money. Try again later. This top-up could not be spent offline, and the ledger is unreachable."
     )
+
+
+@pytest.mark.parametrize("connection", [Connection.NO_LEDGER, Connection.NO_NETWORK])
+def test_staff_who_have_charged_a_card_are_not_told_to_take_no_money(bar, spent, connection):
+    bar.backing = SettlementStatus(connection=connection)
+    bar.ring(Operation.TOP_UP, 500)
+    bar.happens(Pay(CARD))
+    bar.happens(CardCharged(b"77"))
+    shown = told(reds(bar.hold(spent)))
+    assert "Cancel the top-up." in shown and "refund the card" in shown and "Take no money" not in shown
+
+
+def test_top_up_is_not_blamed_on_a_tap_limit_that_it_would_only_reach(world, bar):
+    world.terms = replace(world.terms, stated=ConfiguredLimits(offline_taps_max=1))
+    chip, bar.backing = world.chip(100), NO_LEDGER
+    (red,) = reds(tap(bar, chip, Operation.TOP_UP, 500))
+    assert "This top-up could not be spent offline" in red.refusal.explanation
+    assert greens(tap(bar, chip, Operation.SALE, 100))
 
 
 def test_top_up_of_a_blocked_wristband_names_the_block(world, bar):
