@@ -75,17 +75,17 @@ class VenueViews:
         has_peers: Callable[[], bool] = lambda: True,
         *,
         is_metered: bool = False,
-        connection: Callable[[], Connection] | None = None,
+        connection: Callable[[], Connection] = lambda: Connection.ONLINE,
     ) -> None:
         """`now_us` is a monotonic clock. `has_peers` tells whether an online check could be sent now.
 
-        `connection` tells whether it would reach the ledger. By default, it would whenever it can be sent.
+        `connection` tells whether it would then reach the ledger.
         """
         self._views = views
         self.name_of = name_of
         self._now_us = now_us
         self._has_peers = has_peers
-        self._connection = connection or (lambda: Connection.ONLINE if has_peers() else Connection.NO_NETWORK)
+        self._connection = connection
         self._is_metered = is_metered
         self._velocity = VelocityTracker()
         self._checks = OnlineCheckTracker()
@@ -160,7 +160,7 @@ class VenueViews:
     def settlement_status(self, card: bytes, record: WristbandRecord | None) -> SettlementStatus:
         if record is None:
             verdict = self._presumed_verdict(card, 0, BLANK_HASH)
-            return SettlementStatus(connection=self._connection(), presumed_verdict=verdict)
+            return SettlementStatus(connection=self._current_connection(), presumed_verdict=verdict)
         cards = self._views.cards
         digest = record_hash(record.encode())
         written_at = cards.writer_of(card, digest)
@@ -172,7 +172,7 @@ class VenueViews:
         status = SettlementStatus(
             settled=is_acknowledged and is_funded,
             is_reachable=self._has_peers() and not self._checks.is_unresponsive(self._views.checks.count),
-            connection=self._connection(),
+            connection=self._current_connection(),
             recent_taps=self._count_recent_taps(card, record),
             account_minor=account_minor,
             unsettled_in_record_minor=partial(unsettled_in_record_minor, cards, record, is_settled),
@@ -202,6 +202,10 @@ class VenueViews:
         status = self._with_approvals(status, card, digest)
         unsettled = unsettled_debits(cards, card, is_settled)
         return replace(status, unsettled_minor=sum(unsettled), unsettled_taps=len(unsettled))
+
+    def _current_connection(self) -> Connection:
+        """The last link may have ended since the site was reviewed."""
+        return self._connection() if self._has_peers() else Connection.NO_NETWORK
 
     def _presumed_verdict(self, card: bytes, seq: int, digest: bytes) -> CheckVerdict | None:
         account = self._views.cards.account(card)

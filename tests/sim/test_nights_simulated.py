@@ -5,10 +5,10 @@ import pytest
 from mesh.payments.views.night.completeness import DeviceProgress
 from mesh.payments.views.night.report import DeviceState
 from mesh.testing.command.packaged import find_scenario
-from mesh.testing.invariants import nights
 from mesh.testing.invariants.checks import Invariant
 from mesh.testing.run import play
 from mesh.testing.sweep import replay_command
+from mesh.testing.venue_sim.holdings import ProcessHoldings
 from tests.support.tiers import seed_sweep
 
 SCENARIO = find_scenario("three-nights")
@@ -38,7 +38,7 @@ def silence_a_zone(world):
 
 @pytest.mark.full
 def test_check_notices_a_verdict_that_ignores_the_ledger(monkeypatch):
-    monkeypatch.setattr(nights._ProcessLogs, "settled_seq", nights._ProcessLogs.held_seq)
+    monkeypatch.setattr(ProcessHoldings, "settled_seq", ProcessHoldings.held_seq)
     assert "the ledger lacked a sale" in false_verdicts(cut_uplinks)
 
 

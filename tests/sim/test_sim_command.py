@@ -97,7 +97,7 @@ def test_json_has_the_same_keys_for_one_seed_and_for_many(quick: str) -> None:
     assert one["runs"][0].keys() == many["runs"][1].keys() == {
         *("scenario seed trace_hash violations simulated_s together_after_s events entries paid declined".split()),
         *("checked conflicts cards_copied fired open_taps copies holds program_error replay".split()),
-        *("rules", "initial_rules", "updates"),
+        *("rules", "initial_rules", "updates", "honest_sales"),
     }  # fmt: skip
     assert one["format"] == "tapmesh-sim/1"
     assert many["seeds"] == {"first": 3, "last": 5, "count": 3}

@@ -1,6 +1,7 @@
 """Gateways without an `upstream` setting: with their own ledger, with an address from the office, and with mDNS."""
 
 import shutil
+import signal
 import socket
 from contextlib import closing
 from functools import partial
@@ -8,6 +9,7 @@ from functools import partial
 import pytest
 import trio
 
+from gateway.office.pages.this_computer import _begin_epoch
 from gateway.office.payout_connections import find_ledger
 from gateway.upstreams.announcements import ledger_service_info
 from mesh.office.payouts.runs import PayoutRefused
@@ -88,6 +90,38 @@ def test_one_device_is_gateway_and_ledger_through_a_power_cut_and_a_restore(tmp_
     assert "is valid" in run_ok(TAPMESH, "night", "verify", tmp_path / "night-1.zip", "--root", both / "root.pem")
     stop(gateway)
     assert "the ledger matches its entries" in run_ok(SETTLEMENT, "verify", "--dir", both)
+
+
+def test_night_report_says_that_a_ledger_restored_twice_settles_nothing(tmp_path, stack):
+    office = create_office(tmp_path / "event")
+    original, bar = (
+        enrol(office, "Gate", "gateway", "settlement"),
+        Reader(enrol(office, "Bar", "reader", "till"), stack),
+    )
+    gateway = start_gateway(stack, original, *OWN_LEDGER)
+    bar.start(peer_option(gateway))
+    settle(bar, "topup 20")
+    stop(gateway)
+    copy = shutil.copytree(original, tmp_path / "copy")
+    options = (*OWN_LEDGER, peer_option(bar.program))
+    survivor = start_gateway(stack, original, *options)
+    for _ in range(2):  # The survivor takes its place back once, and then refuses to.
+        settle(bar, "sale 1")
+        survivor.process.send_signal(signal.SIGSTOP)  # As in a partition.
+        trio.run(_begin_epoch, copy)
+        gateway = start_gateway(stack, copy, *options)
+        settle(bar, "sale 2")
+        stop(gateway)
+        survivor.process.send_signal(signal.SIGCONT)
+
+    def is_reported():
+        return "do not count as settled" in " ".join(run(TAPMESH, "night", "--dir", bar.directory).stdout.split())
+
+    eventually(is_reported)
+    stop(survivor)
+    start_gateway(stack, original, *options)
+    settle(bar, "sale 4")
+    eventually(lambda: not is_reported())
 
 
 def test_gateway_finds_a_late_ledger_among_false_announcements_and_follows_it(tmp_path, stack):

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from mesh.core.kinds import Kind, Lane, Operation
+from mesh.payments.device.connection import Connection
 from mesh.payments.entries.sale import NONCE_BYTES, Order, OrderLine
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
 from mesh.payments.formats.wristband_id import card_id
@@ -79,7 +80,7 @@ class SimCheckout:
             self._now_us,
             lambda: bool(process.links),
             is_metered=process.is_metered,
-            connection=None if site is None else lambda: site.connection,
+            connection=lambda: Connection.ONLINE if site is None else site.connection,
         )
         if site is not None:
             site.on_connected = venue.on_connected
