@@ -99,10 +99,10 @@ def _open_archive(reader: _LimitedReader) -> tarfile.TarFile:
     try:
         archive = tarfile.TarFile(fileobj=cast("IO[bytes]", reader))
     except tarfile.ReadError as error:
-        raise ForeignFile("it is no tar archive") from error
+        raise ForeignFile("it is not a tar archive") from error
     # Unless it is at the very start of its file, an invalid first header passes for the archive's end.
     if next(iter(archive), None) is None:
-        raise ForeignFile("it is no tar archive")
+        raise ForeignFile("it is not a tar archive")
     return archive
 
 

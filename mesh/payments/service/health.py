@@ -43,6 +43,7 @@ async def publish_health(device: Device) -> NoReturn:
     That entry may be from an earlier process, or one that a peer returned after a restore.
     """
     tokens, directory = float(BURST_MAX), to_health_text(str(device.identity.directory.absolute()))
+    written: Health | None = None
     await trio.sleep(FIRST_DELAY_S)
     while True:
         await device.precedence.yield_to_tap()
@@ -50,10 +51,14 @@ async def publish_health(device: Device) -> NoReturn:
             reported = device.views.health.of(device.certificate.serial)
         published, faults = reported or Health(0, "", ()), device.faults.current()
         needed = _AMOUNT_TOKENS_MIN if _without_amounts(faults) == _without_amounts(published.faults) else 1
-        if faults != published.faults and tokens >= needed and not device.usage(Lane.TELEMETRY).is_exceeded:
+        # Only a running copy of this device answers its report. Erasing each other's would use up all tokens.
+        is_answer = written is not None and published.revision == written.revision + 1
+        is_copys_report = is_answer and set(faults) < set(published.faults)
+        is_due = faults != published.faults and not is_copys_report
+        if is_due and tokens >= needed and not device.usage(Lane.TELEMETRY).is_exceeded:
             tokens -= 1
-            health = Health(min(UINT32_MAX, published.revision + 1), directory, faults)
-            await append_telemetry(device, (Kind.HEALTH, health.encode()))
+            written = Health(min(UINT32_MAX, published.revision + 1), directory, faults)
+            await append_telemetry(device, (Kind.HEALTH, written.encode()))
         await trio.sleep(POLL_S)
         tokens = min(BURST_MAX, tokens + POLL_S / REFILL_S)
 

@@ -5,13 +5,13 @@ from dataclasses import replace
 
 import trio
 
-from mesh.core.kinds import Lane, Role
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.quota import MIB
 from mesh.payments.entries.clocks import LEDGER
-from mesh.payments.entries.health import Fault, FaultCode
+from mesh.payments.entries.health import Fault, FaultCode, Health
 from mesh.payments.running.device import open_device
 from mesh.payments.service.health import BURST_MAX, REFILL_S, publish_health, watch_free_space
-from mesh.payments.service.heartbeats import HeartbeatWriter
+from mesh.payments.service.heartbeats import HeartbeatWriter, append_telemetry
 from tests.support.devices.checkpoints import run_virtually, runtime
 from tests.support.factory import Venue
 
@@ -57,6 +57,16 @@ def test_flapping_fault_is_rate_limited_and_its_last_state_is_published(tmp_path
                 await trio.sleep(1)
             health = await published(device, REFILL_S)
             assert health.faults == (DOWN,) and health.revision <= BURST_MAX + 1
+
+    run_virtually(scenario)
+
+
+def test_fault_that_a_running_copy_insists_on_is_not_erased_again(tmp_path):
+    async def scenario():
+        async with running(GATE.write_directory(tmp_path / "gate")) as device:
+            for revision, faults in ((1, ()), (3, (DOWN,)), (7, ())):  # The last is from before a restore.
+                await append_telemetry(device, (Kind.HEALTH, Health(revision, "", (DOWN,)).encode()))
+                assert (await published(device)).faults == faults
 
     run_virtually(scenario)
 
