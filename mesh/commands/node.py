@@ -6,6 +6,7 @@ from typing import Final
 
 import click
 
+from mesh.payments.device.connection import Connection
 from mesh.payments.service.notice_text import device_name
 from mesh.payments.service.preflight import Preflight, check_device_program
 from mesh.payments.service.program import Program, ProgramOptions, device_options, run_program
@@ -48,6 +49,8 @@ def emit_status(program: Program) -> None:
     names = sorted(peer.name for peer in device.node.links.values())
     logs = len(device.node.frontier.logs)
     connections = f"connected to {', '.join(names)}" if names else "no connection"
+    if device.site.connection is Connection.NO_LEDGER:
+        connections += ", but not to the ledger"
     revoked = sorted(device_name(device, serial) for serial in device.trust.revocations.serials())
     revoked_note = f"; revoked: {', '.join(revoked)}" if revoked else ""
     night = night_fields(device.night)
@@ -59,6 +62,7 @@ def emit_status(program: Program) -> None:
         entries=device.entries_held,
         logs=logs,
         links=names,
+        connection=device.site.connection.value,
         digest=device.node.frontier.digest().hex(),
         unverified=device.verifier.pending,
         conflicts=len(device.cards.all_conflicts()),

@@ -21,7 +21,7 @@ from tests.support.processes.deployment import (
     start_gateway,
     start_settlement,
 )
-from tests.support.processes.programs import Line, Program, run_ok
+from tests.support.processes.programs import Line, Program, eventually, run_ok
 from tests.support.releases import releases_since, unpack
 from tests.support.wording import Effect
 
@@ -78,6 +78,7 @@ def test_online_check_authorises_a_sale_over_the_ceiling(reader: Reader) -> None
     red = order(bar, "sale 6.50")
     assert (red["event"], red["reason"]) == ("red", "check_unanswered")
     assert "there is no connection" in red["staff"] and Effect.NOTHING_CHARGED in red["staff"]
+    eventually(lambda: bar.request("status", "status")["connection"] == "no_network")
 
 
 @pytest.mark.proves("S1.7")
