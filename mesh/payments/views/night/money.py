@@ -136,9 +136,9 @@ class EventMoney:
         places = _places(holdings, amounts, wristbands.balance_minor)
         doubted = doubted_devices(event.missing, self._index)
         unposted = dict(self._unposted_problems(doubted))
-        unattributed = list(_unattributed_problems(holdings, event.missing, self._before_reissues, unposted, wording))
-        if self._unknown:
-            unattributed = []  # The gap before a record may consist of other sites' taps, whoever wrote that record.
+        unattributed: Iterable[Problem] = ()
+        if not self._unknown:  # The gap before a record may consist of other sites' taps, whoever wrote that record.
+            unattributed = _unattributed_problems(holdings, event.missing, self._before_reissues, unposted, wording)
         rules = holdings.views.money_rules()
         return MoneySection(
             devices=_money_by_device(holdings, amounts),
