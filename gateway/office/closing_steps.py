@@ -1,188 +1,228 @@
-"""How far the closing has got. The Closing page and `tapmesh night finish` show these steps."""
+"""The steps that the Closing page and `tapmesh night finish` show.
+
+`STEPS` is the table: each step has one function, which lists its conditions in order. The first that holds decides.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
-from pathlib import Path
-from typing import Final
+from collections.abc import Callable, Collection, Mapping
+from typing import Final, NamedTuple
 
-from gateway.office.backup_status import overdue_reason, read_versions
-from gateway.office.bank_debits import debit_warnings
+from gateway.office.backup_status import read_versions
+from gateway.office.closing_state import ClosingState
 from gateway.office.payout_steps import Status, Step
 from gateway.settlement.journal.accounts import DEBTS, Account, parent_of
 from gateway.settlement.journal.entries import EventJournal
-from gateway.settlement.journal.text import FINISHED, journal_verdict
-from mesh.messages import capitalise, join
+from mesh.messages import capitalise, sentences
 from mesh.office.closing.open_items import Risk
-from mesh.office.payouts.planning import event_config
-from mesh.office.payouts.runs import Run
 from mesh.payments.formatting.night import night_title
-from mesh.payments.service.night_archive import archived_figures
-from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.night.completeness import awaited_devices, measure_nights
-from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.night.report import NightFigures, NightReport
-from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
-TITLES: Final = {
-    "bars": "Close the bars",
-    "end": "End the event",
-    "settle": "Settle open items",
-    "totals": "Enter the totals",
-    "archive": "Archive the nights",
-    "backup": "Back up the event",
-    "guests": "Pay the guests",
-    "traders": "Pay the traders",
-    "tickets": "Refund ticket credit",
-    "expire": "Expire what is left",
-    "summary": "Check the summary",
-}
+_NOT_YET: Final = Step(Status.WAITING, "")
 
 
-def closing_steps(
-    venue: Path,
-    holdings: Holdings,
-    report: NightReport,
-    read_journal: Callable[[], EventJournal],
-    cached_runs: Callable[[], list[Run]] | None = None,
-) -> dict[str, Step]:
-    """Return the steps by name, in order. The journal is slow to build, so it is read only after the event."""
-    views = holdings.views
-    last_night = views.closes.last_night()
-    nights = measure_nights(holdings, find_nights(views))
-    awaited = [progress.night.number for progress in nights if awaited_devices([progress])]
-    steps = dict.fromkeys(TITLES, Step(Status.WAITING, ""))
-    # A night also waits for the ledger to confirm the office's last decision. No bar has to do anything about that.
-    is_unconfirmed = any(progress.unsettled_decisions for progress in nights)
-    are_bars_in = report.is_complete or (is_unconfirmed and all(bar.is_complete for bar in report.devices))
-    incomplete = awaited if are_bars_in else [*awaited, report.night]
-    steps["bars"] = _bars_step(incomplete)
-    if incomplete and not awaited:  # Such as while wristbands show taps whose entries have not arrived.
-        steps["bars"] = steps["bars"]._replace(text=f"Night {report.night} is not complete. {report.verdict}")
-    steps["settle"] = Step(Status.WAITING, "Only the taps of lost devices can be settled so far.")
-    if not incomplete and report.is_complete:
-        steps["archive"] = _archive_step(_next_to_archive(venue, report))
-    if last_night is not None:
-        steps["end"] = Step(Status.DONE, f"The event ended with night {last_night}.")
-        if not awaited:
-            journal = read_journal()
-            steps |= _money_steps(views, journal, closing_verdict(venue, report, journal))
-    if is_unconfirmed and not incomplete and steps["settle"].status is not Status.AVAILABLE:
-        steps["settle"] = Step(Status.AVAILABLE, "The ledger has yet to confirm the last decision. Sync the office.")
-    if warnings := list(debit_warnings(venue, views, cached_runs)):
-        guests = steps["guests"]
-        if guests.status is Status.AVAILABLE:
-            steps["guests"] = guests._replace(text=join(" ", [guests.text, *warnings]))
-        else:
-            steps["guests"] = Step(Status.CHECK, join(" ", warnings))
-    if not views.tickets.is_used:
-        del steps["tickets"]
-    first = next((name for name, step in steps.items() if step.status is Status.AVAILABLE), None)
-    steps["backup"] = _backup_step(venue, first)
-    if event_config(views).is_sample:
-        steps["backup"] = Step(Status.OPTIONAL, "A real event needs one after each archive and payout run.")
-    # A backup goes before everything but an archive, which would make it overdue again.
-    if steps["backup"].status is Status.AVAILABLE and first != "archive":
-        first = "backup"
-    if first:
-        steps[first] = steps[first]._replace(status=Status.NEXT)
-    if last_night is None:  # Another night may follow, so this one's archive comes first.
-        advice = "Only after the last night. If another follows, leave this, and open the registers again."
-        steps["end"] = Step(Status.AVAILABLE if first else Status.NEXT, advice)
-    return steps
+def _close_bars(state: ClosingState) -> Step:
+    night = state.incomplete_night
+    if night is None:
+        return Step(Status.DONE, "Every register is accounted for.")
+    if state.awaited_night is None:  # No register is listed, so give the reason here.
+        return Step(Status.AVAILABLE, f"Night {night} is not complete. {state.report.verdict}", night)
+    return Step(Status.AVAILABLE, f"Night {night} is not complete.", night)
 
 
-def closing_verdict(venue: Path, report: NightReport, journal: EventJournal) -> str:
-    """Return the journal's verdict, unless only archives remain: the journal does not know about those."""
-    verdict = journal_verdict(journal)
-    if verdict.startswith(FINISHED) and (outdated := _next_to_archive(venue, report)):
-        title = night_title(outdated.night, is_corrections=outdated.is_corrections)
-        return f"Still to do: archive {title}. Any earlier archive is out of date."
-    return verdict
-
-
-def _next_to_archive(venue: Path, report: NightReport) -> NightFigures | None:
-    archived = archived_figures(venue / MANAGER_DIRECTORY)
-    return next((night for night in report.nights if archived.get(night.night) != night), None)
-
-
-def _archive_step(outdated: NightFigures | None) -> Step:
-    if outdated is None:
+def _archive(state: ClosingState) -> Step:
+    if not state.is_complete:
+        return _NOT_YET
+    night = state.night_to_archive
+    if night is None and state.final_archive is not None:
+        return Step(Status.DONE, f"{state.final_archive.name} has every sale, payout and decision.")
+    if night is None:
         return Step(Status.DONE, "Every night is archived.")
-    title = night_title(outdated.night, is_corrections=outdated.is_corrections)
-    return Step(Status.AVAILABLE, f"The office has no up-to-date archive of {title}.", outdated.night)
+    title = night_title(night.night, is_corrections=night.is_corrections)
+    missing = f"The office has no up-to-date archive of {title}."
+    is_repeat = night.night in state.archived.figures
+    if is_repeat and state.last_night is not None and not state.has_finished_books:
+        # Each remaining step would outdate it again. The backup keeps those steps safe meanwhile.
+        return Step(Status.WAITING, f"{missing} Make the last one after the steps above.", night.night)
+    return Step(Status.AVAILABLE, missing, night.night)
 
 
-def _backup_step(venue: Path, next_step: str | None) -> Step:
-    """No other step waits for it. While it is overdue, it names the one that follows."""
-    if reason := overdue_reason(venue):
-        if next_step and next_step != "archive":
-            reason += f" After the backup, {TITLES[next_step].lower()}."
-        return Step(Status.AVAILABLE, reason)
-    if read_versions(venue):
+def _back_up(state: ClosingState) -> Step:
+    if state.is_rehearsal:
+        return Step(Status.OPTIONAL, "A real event needs one after each archive and payout run.")
+    if state.overdue_backup:
+        return Step(Status.AVAILABLE, state.overdue_backup)
+    if read_versions(state.venue):
         return Step(Status.DONE, "The last backup has every archive and payout run.")
     return Step(Status.WAITING, "After each archive and payout run.")
 
 
-def _bars_step(incomplete: Collection[int]) -> Step:
-    if not incomplete:
-        return Step(Status.DONE, "Every register is accounted for.")
-    return Step(Status.AVAILABLE, f"Night {min(incomplete)} is not complete.", min(incomplete))
+def _end_event(state: ClosingState) -> Step:
+    if state.last_night is None:
+        advice = "Only after the last night. If another follows, leave this, and open the registers again."
+        return Step(Status.AVAILABLE, advice)
+    return Step(Status.DONE, f"The event ended with night {state.last_night}.")
 
 
-def _money_steps(views: DeviceViews, journal: EventJournal, verdict: str) -> dict[str, Step]:
-    debts = journal.open_accounts()
-    # An outcome may still create a debt.
-    no_debt = Step(Status.WAITING, "") if journal.has_unsigned_outcomes else Step(Status.DONE, "Nothing is owed.")
-    steps = dict.fromkeys(("traders", "tickets", "expire"), no_debt)
-    steps["settle"] = _settle_step(views, journal)
-    steps["totals"] = Step(Status.DONE, "Entered." if journal.totals.stated else "The drawers' counts prove them.")
-    if journal.totals.is_needed:
-        steps["totals"] = Step(Status.AVAILABLE, "How much cash and how much by card really arrived?")
-    steps["guests"] = _guests_step(views, journal)
-    if Account.TRADERS in debts:
-        steps["traders"] = Step(Status.AVAILABLE, f"Issue the final statements, and {DEBTS[Account.TRADERS]}.")
-    elif no_debt.status is Status.DONE and Account.TRADERS in map(parent_of, journal.balances()):
-        steps["traders"] = Step(Status.DONE, "Nothing is owed. Check that each trader has a final statement.")
-    if Account.UNLOADED in debts:
-        steps["tickets"] = Step(Status.AVAILABLE, f"{capitalise(DEBTS[Account.UNLOADED])}.")
-    if journal.awaits_lost_tills:
-        steps["traders"] = Step(Status.AVAILABLE, "First record what each trader's lost till took.")
-    if Account.GUESTS in debts:
-        owed = journal.summary.currency.format(journal.summary.owed_to_guests_minor)
-        steps["expire"] = Step(Status.AVAILABLE, f"Guests are owed {owed}. Wait for the deadline for claims.")
-    elif journal.spent_expired_minor and not journal.has_unsigned_outcomes:
-        spent = journal.summary.currency.format(journal.spent_expired_minor)
-        steps["expire"] = Step(Status.CHECK, f"{spent} counts as both expired and lost. Expire balances again.")
-    if verdict.startswith(FINISHED):
-        steps["summary"] = Step(Status.DONE, verdict)
-    elif all(step.status is not Status.AVAILABLE for step in steps.values()):
-        steps["summary"] = Step(Status.AVAILABLE, verdict)
-    return steps
-
-
-def _settle_step(views: DeviceViews, journal: EventJournal) -> Step:
-    if journal.has_unsigned_outcomes:
+def _settle(state: ClosingState) -> Step:
+    journal = state.journal
+    if journal is not None and journal.has_unsigned_outcomes:
         return Step(Status.AVAILABLE, "Each has a standard outcome. One preview shows them, and what they cost.")
+    if state.awaits_ledger and state.incomplete_night is None:
+        return Step(Status.AVAILABLE, "The ledger has yet to confirm the last decision. Sync the office.")
+    if journal is None:
+        return Step(Status.WAITING, "Only the taps of lost devices can be settled so far.")
     if clones_minor := journal.risks[Risk.CLONES]:
         amount = journal.summary.currency.format(clones_minor)
         return Step(Status.CHECK, f"Decide whether to reimburse {amount} for cloned wristbands.")
-    if views.approvals.all_open():
+    if state.views.approvals.all_open():
         return Step(Status.CHECK, "Say whether a lost till paid out the amounts that it had reserved.")
     if journal.summary.at_risk_minor or journal.summary.has_unattributed or journal.undecided:
         return Step(Status.CHECK, "Some items have no standard outcome. See the summary.")
     return Step(Status.DONE, "Nothing is left to sign.")
 
 
-def _guests_step(views: DeviceViews, journal: EventJournal) -> Step:
+def _enter_totals(state: ClosingState) -> Step:
+    if (journal := state.journal) is None:
+        return _NOT_YET
+    if journal.totals.is_needed:
+        return Step(Status.AVAILABLE, "How much cash and how much by card really arrived?")
+    if journal.totals.stated:
+        return Step(Status.DONE, "Entered.")
+    return Step(Status.DONE, "Not needed: nobody paid by card, and all the cash was counted in the drawers.")
+
+
+def _pay_guests(state: ClosingState) -> Step:
+    if unpaid := _unpaid_guests(state):
+        return Step(Status.AVAILABLE, sentences(unpaid, *state.debit_warnings))
+    if state.debit_warnings:
+        return Step(Status.CHECK, sentences(*state.debit_warnings))
+    if (journal := state.journal) is None:
+        return _NOT_YET
+    if _may_owe_guests(journal):
+        return Step(Status.CHECK, "Later claims, and any that were held back, need another run.")
+    return Step(Status.DONE, "Nothing is owed, once the bank has paid any exported files.")
+
+
+def _unpaid_guests(state: ClosingState) -> str | None:
+    """Return what the organiser can do for them now."""
+    if (journal := state.journal) is None:
+        return None
     summary = journal.summary
     if summary.pending_minor or summary.in_doubt_minor:
-        return Step(Status.AVAILABLE, "A signed run is not exported, or is in doubt.")
+        return "A signed run is not exported, or is in doubt."
     if journal.unanswered_claims:
-        return Step(Status.AVAILABLE, f"Claims to pay or reject: {journal.unanswered_claims:,}.")
-    if not (summary.owed_to_guests_minor or journal.has_unsigned_outcomes):
-        return Step(Status.DONE, "Nothing is owed, once the bank has paid any exported files.")
-    if summary.expired_minor or any(payout.debit_minor for payout in views.cards.payouts.all()):
-        return Step(Status.CHECK, "Later claims, and any that were held back, need another run.")
-    return Step(Status.AVAILABLE, "Collect their claims, sign a run, and submit its files to your bank.")
+        return f"Claims to pay or reject: {journal.unanswered_claims:,}."
+    if not _may_owe_guests(journal) or summary.expired_minor:
+        return None
+    if any(payout.debit_minor for payout in state.views.cards.payouts.all()):
+        return None
+    return "Collect their claims, sign a run, and submit its files to your bank."
+
+
+def _may_owe_guests(journal: EventJournal) -> bool:
+    return bool(journal.summary.owed_to_guests_minor) or journal.has_unsigned_outcomes
+
+
+def _pay_traders(state: ClosingState) -> Step:
+    if (journal := state.journal) is None:
+        return _NOT_YET
+    if journal.awaits_lost_tills:
+        return Step(Status.AVAILABLE, "First record what each trader's lost till took.")
+    if Account.TRADERS in journal.open_accounts():
+        return Step(Status.AVAILABLE, f"Issue the final statements, and {DEBTS[Account.TRADERS]}.")
+    if not journal.has_unsigned_outcomes and Account.TRADERS in map(parent_of, journal.balances()):
+        return Step(Status.DONE, "Nothing is owed. Check that each trader has a final statement.")
+    return _without_debt(journal)
+
+
+def _refund_tickets(state: ClosingState) -> Step:
+    if (journal := state.journal) is None:
+        return _NOT_YET
+    if Account.UNLOADED in journal.open_accounts():
+        return Step(Status.AVAILABLE, f"{capitalise(DEBTS[Account.UNLOADED])}.")
+    return _without_debt(journal)
+
+
+def _expire(state: ClosingState) -> Step:
+    if (journal := state.journal) is None:
+        return _NOT_YET
+    if Account.GUESTS in journal.open_accounts():
+        owed = journal.summary.currency.format(journal.summary.owed_to_guests_minor)
+        return Step(Status.AVAILABLE, f"Guests are owed {owed}. Wait for the deadline for claims.")
+    if journal.spent_expired_minor and not journal.has_unsigned_outcomes:
+        spent = journal.summary.currency.format(journal.spent_expired_minor)
+        return Step(Status.CHECK, f"{spent} counts as both expired and lost. Expire balances again.")
+    return _without_debt(journal)
+
+
+def _without_debt(journal: EventJournal) -> Step:
+    """An outcome may still create a debt."""
+    return _NOT_YET if journal.has_unsigned_outcomes else Step(Status.DONE, "Nothing is owed.")
+
+
+def _check_summary(state: ClosingState) -> Step:
+    if state.is_finished:
+        return Step(Status.DONE, state.verdict)
+    if state.journal is None or state.has_finished_books:
+        return _NOT_YET
+    if any(STEPS[name].assess(state).status is Status.AVAILABLE for name in _BOOKKEEPING):
+        return _NOT_YET
+    return Step(Status.AVAILABLE, state.verdict)  # It names what no step covers.
+
+
+class StepRule(NamedTuple):
+    title: str
+    assess: Callable[[ClosingState], Step]
+
+
+STEPS: Final = {
+    "bars": StepRule("Close the bars", _close_bars),
+    "end": StepRule("End the event", _end_event),
+    "settle": StepRule("Settle open items", _settle),
+    "totals": StepRule("Enter the totals", _enter_totals),
+    "archive": StepRule("Archive the nights", _archive),
+    "backup": StepRule("Back up the event", _back_up),
+    "guests": StepRule("Pay the guests", _pay_guests),
+    "traders": StepRule("Pay the traders", _pay_traders),
+    "tickets": StepRule("Refund ticket credit", _refund_tickets),
+    "expire": StepRule("Expire what is left", _expire),
+    "summary": StepRule("Check the summary", _check_summary),
+}
+"""The first that is available is the next. People see them in the order of their parts."""
+
+_BOOKKEEPING: Final = ("settle", "totals", "guests", "traders", "tickets", "expire")
+_PARTS: Final = {
+    "Tonight": ("bars", "archive", "backup"),
+    "After the last night": ("end", *_BOOKKEEPING, "summary"),
+}
+_PARTS_AFTER_THE_END: Final = {
+    "The last night": ("bars",),
+    "After the last night": ("end", *_BOOKKEEPING, "archive", "backup", "summary"),
+}
+
+
+def closing_steps(state: ClosingState) -> dict[str, Step]:
+    """Return the steps by name, in the order of `STEPS`."""
+    names = (name for name in STEPS if name != "tickets" or state.views.tickets.is_used)
+    steps = {name: STEPS[name].assess(state) for name in names}
+    return steps | _mark_next(steps)
+
+
+def closing_parts(state: ClosingState, steps: Collection[str]) -> dict[str, list[str]]:
+    """Return the names of the steps by the title of their part."""
+    parts = _PARTS if state.last_night is None else _PARTS_AFTER_THE_END
+    return {title: [name for name in names if name in steps] for title, names in parts.items()}
+
+
+def _mark_next(steps: Mapping[str, Step]) -> dict[str, Step]:
+    # Only the organiser knows whether another night follows. If the event ends too early, nothing waits for that night.
+    available = (name for name, step in steps.items() if step.status is Status.AVAILABLE)
+    first = next((name for name in available if name not in {"end", "backup"}), None)
+    backup = steps["backup"]
+    # A backup goes before everything but an archive, which would make it overdue again. No step waits for it.
+    if backup.status is Status.AVAILABLE and first != "archive":
+        following = "" if first is None else f"After the backup, {STEPS[first].title.lower()}."
+        return {"backup": Step(Status.NEXT, sentences(backup.text, following))}
+    if first is None:
+        return {}
+    return {first: steps[first]._replace(status=Status.NEXT)}

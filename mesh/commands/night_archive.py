@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +17,7 @@ from mesh.payments.entries.night import NIGHT_ENDERS
 from mesh.payments.formatting.labels import format_local_minute
 from mesh.payments.formatting.night import night_lines, night_title
 from mesh.payments.service.night import open_holdings
-from mesh.payments.service.night_archive import archive_night
+from mesh.payments.service.night_archive import archive_night, unused_archive_path
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
@@ -45,6 +44,7 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
 
     DIR belongs to a gateway, a manager or the settlement service, whose program may be running. The archive is a ZIP
     file with the report and all entries so far, but no keys. If missing entries arrive later, close the night again.
+    After the event, archive the last night once more, with the payouts: its default name then gets a version number.
 
     The settlement service keeps no record of its archives and cannot notify readers, so its default is the current
     night. To archive the corrections made after an event, give the last night's number plus one.
@@ -60,9 +60,15 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
         freeze_loaded_objects()
         number = number or _choose_night(holdings, find_nights(holdings.views))
         has_ended = holdings.views.closes.last_night() is not None
-        archive = partial(archive_night, path, holdings, number, lambda name: out or Path(name), night_lines)
+
+        def choose_path(name: str) -> Path:
+            if out is not None:
+                return out
+            # Every event archives its last night again. Before that, a repeated name may mean the wrong night.
+            return unused_archive_path(Path(), name) if has_ended else Path(name)
+
         try:
-            archived = archive(allow_incomplete=incomplete)
+            archived = archive_night(path, holdings, number, choose_path, night_lines, allow_incomplete=incomplete)
         except AlreadyExists:
             click.echo("To archive the night again, name a new file with --out.", err=True)
             raise

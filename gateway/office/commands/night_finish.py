@@ -8,7 +8,8 @@ from typing import Any, Final
 
 import click
 
-from gateway.office.closing_steps import TITLES, closing_steps
+from gateway.office.closing_state import ClosingState
+from gateway.office.closing_steps import STEPS, closing_parts, closing_steps
 from gateway.office.commands.adjust import signing_options
 from gateway.office.commands.publish import decide_and_publish
 from gateway.office.payout_steps import Status, Step
@@ -118,13 +119,20 @@ def _print_steps(venue: Path, plan: ClosingPlan, *, is_signed: bool, as_json: bo
             journal = cached_journal(venue, holdings, reporter)
             return add_claims(journal, holdings, read_unpaid_claims(venue, reporter.money.wristbands.payouts, {}))
 
-        steps = closing_steps(venue, holdings, report, read_journal)
+        state = ClosingState(venue, holdings, report, read_journal)
+        steps = closing_steps(state)
+        verdict, is_finished = state.verdict, state.is_finished
     if as_json:
         listed = [{"step": name, "status": step.status.name.lower(), "text": step.text} for name, step in steps.items()]
-        print_json({**closing_document(plan), "is_signed": is_signed, "steps": listed})
+        progress = {"is_signed": is_signed, "steps": listed, "verdict": verdict, "finished": is_finished}
+        print_json({**closing_document(plan), **progress})
         return
-    rows = [(TITLES[name], step.status, _command(name, step, venue)) for name, step in steps.items()]
-    echo_lines(["", *format_table([("Step", "Status", "Command"), *rows], "<<<"), ""])
+    rows = []
+    for part, names in closing_parts(state, steps).items():
+        rows += [("", "", ""), (part, "Status", "Command")]
+        rows += [(f"  {STEPS[name].title}", steps[name].status, _command(name, steps[name], venue)) for name in names]
+    echo_lines([*format_table(rows, "<<<"), ""])
     for name, step in steps.items():
-        if step.status in {Status.NEXT, Status.CHECK} or (name == "summary" and step.text):
-            echo_lines([f"{TITLES[name]}. {step.text}"])
+        if step.status in {Status.NEXT, Status.CHECK} and name != "summary":  # Its text is the verdict.
+            echo_lines([f"{STEPS[name].title}. {step.text}"])
+    echo_lines([verdict])

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from functools import partial
-from itertools import count
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
 
-from gateway.office.closing_steps import TITLES, closing_steps
+from gateway.office.closing_state import ClosingState
+from gateway.office.closing_steps import STEPS, closing_parts, closing_steps
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
-from gateway.office.pages.summary import office_journal
+from gateway.office.pages.summary import closing_state
 from gateway.office.text.adjustments import plan_notes, plan_tables, summarise_adjustments
 from gateway.office.unheard import Unheard
 from mesh.core.certificate import DeviceCertificate
@@ -27,7 +27,7 @@ from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.formatting.night import STATE_LABELS, night_lines, night_title
 from mesh.payments.remedies import BackUp, Caution
 from mesh.payments.service.night import open_holdings
-from mesh.payments.service.night_archive import archive_night, archived_figures
+from mesh.payments.service.night_archive import archive_night, unused_archive_path
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.backend_problems import BACKEND_CODES, without_repeated_faults
 from mesh.payments.views.night.holdings import Holdings
@@ -74,12 +74,15 @@ def closing(visit: Visit) -> Page:
         warning_count = sum(problem.severity is Severity.WARNING for problem in problems)
         if visit.office.overdue_backup:
             warning_count += 1
+        state = closing_state(visit, replica)
+        steps, recorded = closing_steps(state), state.archived.figures
         return Page(
             "closing.html",
-            steps=closing_steps(
-                visit.venue, replica.holdings, current, partial(office_journal, visit, replica), lambda: replica.runs
-            ),
-            titles=TITLES,
+            verdict=state.verdict,
+            is_finished=state.is_finished,
+            parts=closing_parts(state, steps),
+            steps=steps,
+            rules=STEPS,
             is_night_chosen=bool(visit.query.get("night")),
             report=report,
             unheard=Unheard.of(report),
@@ -91,18 +94,22 @@ def closing(visit: Visit) -> Page:
             selected={str(device.serial) for device in named},
             decision=visit.query.get("decision", ""),
             ended={night.number for night in find_nights(views) if night.is_ended},
-            last_night=views.closes.last_night(),
+            last_night=state.last_night,
             archives=archives,
-            outdated_archives=[path for path in archives if _is_outdated(path, current)],
-            archived=archived_figures(visit.venue / MANAGER_DIRECTORY),
+            outdated_archives=[path for path in archives if _is_outdated(path, state)],
+            archived={night.night: state.is_archived(night) for night in current.nights if night.night in recorded},
             state_labels=STATE_LABELS,
         )
 
 
-def _is_outdated(path: Path, report: NightReport) -> bool:
+def _is_outdated(path: Path, state: ClosingState) -> bool:
     """Judge the file itself, because the night's newest archive may have been saved elsewhere by a command."""
     stated = read_stated_figures(path)
-    return stated is not None and stated not in report.nights
+    if stated is None:
+        return False
+    if state.last_night is not None and stated == state.report.nights[-1]:
+        return state.final_archive is None or state.final_archive.name != path.name
+    return stated not in state.report.nights
 
 
 @routes.action("/closing/sign-off", "Recording the decision")
@@ -154,7 +161,7 @@ def archive(form: Submission) -> Done:
             directory,
             holdings,
             number,
-            partial(_unused_path, export_directory(form.venue, _ARCHIVES)),
+            partial(unused_archive_path, export_directory(form.venue, _ARCHIVES)),
             night_lines,
             allow_incomplete=True,
             review=review,
@@ -169,12 +176,6 @@ def archive(form: Submission) -> Done:
         *(Caution(f"Warning: a log of {name} has a fork or an invalid signature.") for name in untrusted),
         links={f"Download {archived.path.name}": download_address(archived.path)},
     )
-
-
-def _unused_path(directory: Path, name: str) -> Path:
-    path = directory / name
-    candidates = (path.with_stem(f"{path.stem}-version-{version}") if version > 1 else path for version in count(1))
-    return next(candidate for candidate in candidates if not candidate.exists())
 
 
 @routes.action("/closing/end", "Ending the event")

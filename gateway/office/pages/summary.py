@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from gateway.office.backup import EXPORTS_DIRECTORY
-from gateway.office.bank_debits import debit_warnings
-from gateway.office.closing_steps import closing_verdict
+from gateway.office.closing_state import ClosingState
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.sales import csv_download
 from gateway.office.replica import Replica
@@ -41,29 +41,34 @@ def office_journal(visit: Visit, replica: Replica) -> EventJournal:
     return add_claims(journal, replica.holdings, claims)
 
 
-def _read(visit: Visit) -> tuple[EventJournal, AccountNumbers]:
+def closing_state(visit: Visit, replica: Replica) -> ClosingState:
+    read_journal = partial(office_journal, visit, replica)
+    return ClosingState(visit.venue, replica.holdings, replica.report, read_journal, lambda: replica.runs)
+
+
+def _read_numbers(visit: Visit) -> AccountNumbers:
     path = visit.venue / _NUMBERS_FILE
-    with visit.replica() as replica:
-        journal = office_journal(visit, replica)
-    return journal, read_numbers(path.read_bytes()) if path.exists() else {}
+    return read_numbers(path.read_bytes()) if path.exists() else {}
 
 
 @routes.page("/summary")
 def summary_page(visit: Visit) -> Page:
-    journal, numbers = _read(visit)
     with visit.replica() as replica:
-        warnings = list(debit_warnings(visit.venue, replica.holdings.views, lambda: replica.runs))
-        verdict = closing_verdict(visit.venue, replica.report, journal)
+        state = closing_state(visit, replica)
+        journal = state.journal or office_journal(visit, replica)
+        verdict, is_finished, warnings = state.verdict, state.is_finished, state.debit_warnings
+    if state.journal is None and (problem := text.journal_problem(journal)):  # The verdict has not read the books.
+        warnings = [problem, *warnings]
     return Page(
         "summary.html",
         journal=journal,
         verdict=verdict,
-        debit_warnings=warnings,
-        is_finished=verdict.startswith(text.FINISHED),
+        warnings=warnings,
+        is_finished=is_finished,
         result_minor=text.result_minor(journal),
         tables=text.balance_tables(journal),
         lost_devices=list(text.lost_device_lines(journal)),
-        number_warnings=text.number_warnings(journal, numbers),
+        number_warnings=text.number_warnings(journal, _read_numbers(visit)),
         cash_hint=CASH_HINT,
         card_hint=CARD_HINT,
     )
@@ -81,7 +86,9 @@ def enter_totals(form: Submission) -> Done:
 
 @routes.page("/summary/csv")
 def download_journal(visit: Visit) -> Download:
-    (journal, numbers), decimal_comma = _read(visit), "decimal_comma" in visit.query
+    with visit.replica() as replica:
+        journal = office_journal(visit, replica)
+    numbers, decimal_comma = _read_numbers(visit), "decimal_comma" in visit.query
     if visit.query.get("table") == "accounts":
         rows = ((name, escape_formula(number_of(name, numbers))) for name in sorted({*Account, *journal.balances()}))
         return csv_download("accounts", [NUMBER_COLUMNS, *rows], decimal_comma)

@@ -110,10 +110,7 @@ def lost_device_lines(journal: EventJournal) -> Iterator[str]:
 def journal_verdict(journal: EventJournal) -> str:
     """Return a sentence that begins with `FINISHED`, or what stands in the way."""
     summary = journal.summary
-    if difference_minor := journal.balances()[Account.GUESTS] + summary.owed_to_guests_minor:
-        difference = summary.currency.format(abs(difference_minor))
-        return f"THE JOURNAL AND THE WRISTBANDS DIFFER BY {difference}: run 'tapmesh settlement verify'."
-    if problem := open_problem(summary):
+    if problem := journal_problem(journal):
         return problem
     if remaining := _remaining_steps(journal):
         return advise("Still to do: ", join("; ", remaining), ".")
@@ -126,10 +123,22 @@ def journal_verdict(journal: EventJournal) -> str:
     if summary.expired_minor:
         advice = "Only the office has the claims" if journal.unanswered_claims is None else "Collect any late claims"
         verdict += f" {advice}: a guest may have claimed an expired balance."
+    return " ".join([verdict, *risk_sentences(journal)])
+
+
+def journal_problem(journal: EventJournal) -> str:
+    """Return the first reason why the amounts may be wrong, if any."""
+    summary = journal.summary
+    if difference_minor := journal.balances()[Account.GUESTS] + summary.owed_to_guests_minor:
+        difference = summary.currency.format(abs(difference_minor))
+        return f"THE JOURNAL AND THE WRISTBANDS DIFFER BY {difference}: run 'tapmesh settlement verify'."
+    return open_problem(summary)
+
+
+def risk_sentences(journal: EventJournal) -> Iterator[str]:
     if risk_minor := sum(journal.risks.values()):
-        risk = summary.currency.format(risk_minor)
-        verdict += f" What the logs cannot prove may have cost you, or may still cost you, {risk}."
-    return verdict
+        risk = journal.summary.currency.format(risk_minor)
+        yield f"What the logs cannot prove may have cost you, or may still cost you, {risk}."
 
 
 def _remaining_steps(journal: EventJournal) -> list[str]:

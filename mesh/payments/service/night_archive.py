@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from itertools import count
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +19,7 @@ from mesh.payments.storage.stores import open_stores
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.faults import StoredHoldings
+from mesh.payments.views.night.final_archive import FinalArchive
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import NightFigures, NightReport
 from mesh.payments.views.night.report_json import report_fields
@@ -37,6 +39,15 @@ class ArchivedNight:
     """False if this device's role cannot tell the readers that the night has ended."""
     is_running: bool
     """True if the device's program is running."""
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiveRecord:
+    """What a manager has archived. The record is advisory: if it is lost, the office asks for the archives again."""
+
+    figures: Mapping[int, NightFigures] = field(default_factory=dict)
+    """Those in the newest archive of each night."""
+    final: FinalArchive | None = None
 
 
 def archive_night(
@@ -63,9 +74,7 @@ def archive_night(
         path, identity, holdings, report, format_report, allow_incomplete=allow_incomplete, live=live
     )
     if Role.MANAGER in holdings.certificate.roles:
-        archived = archived_figures(directory) | {night.number: report.nights[night.number - 1]}
-        stored = [report_fields(figures) for figures in archived.values()]
-        replace_advisory_file(directory / ARCHIVED_FILE, json.dumps(stored).encode())
+        _record_archive(directory, path, holdings, report)
     try:
         return ArchivedNight(path, night, checked, end_night(directory, holdings, report), live is not None)
     except TapmeshError as error:
@@ -73,14 +82,39 @@ def archive_night(
         raise
 
 
-def archived_figures(directory: Path) -> dict[int, NightFigures]:
-    """Return the figures in a manager's newest archive of each night. The record is advisory, and may be missing."""
+def unused_archive_path(directory: Path, name: str) -> Path:
+    path = directory / name
+    candidates = (path.with_stem(f"{path.stem}-version-{version}") if version > 1 else path for version in count(1))
+    return next(candidate for candidate in candidates if not candidate.exists())
+
+
+def _record_archive(directory: Path, path: Path, holdings: StoredHoldings, report: NightReport) -> None:
+    earlier = read_archived(directory)
+    figures = {**earlier.figures, report.night: report.nights[report.night - 1]}
+    final = earlier.final
+    has_ended = holdings.views.closes.last_night() is not None
+    if has_ended and report.is_complete and report.night == len(report.nights):
+        final = FinalArchive.of(path.name, holdings)
+    stored = [report_fields(night) for night in figures.values()]
+    if final is not None:  # Earlier releases expect a list of nights, and ignore their other keys.
+        heads = {log_id.hex(): seq for log_id, seq in final.heads.items()}
+        stored[-1]["final"] = {"name": final.name, "heads": heads}
+    replace_advisory_file(directory / ARCHIVED_FILE, json.dumps(stored).encode())
+
+
+def read_archived(directory: Path) -> ArchiveRecord:
     try:
-        return {
+        nights = json.loads((directory / ARCHIVED_FILE).read_bytes())
+        figures = {
             night["night"]: NightFigures(
                 night["night"], night["is_corrections"], night["sales_minor"], night["top_ups_minor"]
             )
-            for night in json.loads((directory / ARCHIVED_FILE).read_bytes())
+            for night in nights
         }
+        if "final" not in nights[-1]:
+            return ArchiveRecord(figures)
+        final = nights[-1]["final"]
+        heads = {bytes.fromhex(log_id): int(seq) for log_id, seq in dict(final["heads"]).items()}
+        return ArchiveRecord(figures, FinalArchive(str(final["name"]), heads))
     except (OSError, ValueError, LookupError, TypeError):
-        return {}
+        return ArchiveRecord()

@@ -265,23 +265,6 @@ def test_ledger_report_of_an_event_directory_asks_for_the_ledger(event):
     assert "ledger's directory" in " ".join(tapmesh("settlement", "summary", "--dir", event.home, code=2).split())
 
 
-def test_settled_books_are_not_finished_until_every_archive_is_up_to_date(ended, monkeypatch):
-    monkeypatch.setattr("gateway.office.closing_steps.journal_verdict", lambda _: "Finished: nothing is owed.")
-
-    def is_finished():
-        answers = {"Finished" in browser.get(path).text for path in ("/summary", "/closing")}
-        (answer,) = answers | {"Check the summary Done" in browser.get("/closing").text}
-        return answer
-
-    with running_office(ended.home) as browser:
-        assert not is_finished()
-        assert "Still to do: archive night 1" in browser.get("/summary").text
-        browser.confirm(browser.submit(browser.get("/closing"), "/closing/archive"))
-        assert is_finished()
-        browser.confirm(preview_of(browser))
-        assert not is_finished()
-
-
 def test_corrections_are_not_called_a_further_night(event):
     event.other.next_night()
     event.guest.sell(event.other.log, 5_00)

@@ -1,0 +1,75 @@
+"""Whether an archive still has all of the event's books (docs/spec/closing.md, "The office's verdict").
+
+A night's sales and top-ups do not show that. Suppose that guests are owed 403.30 when the last night is archived, and
+that the bank then pays them. Every night's figures stay as they were, but the archive still owes 403.30. So the office
+notes where each log ended in the archive, and looks at what the logs have gained since.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from mesh.core.kinds import Kind, Lane
+from mesh.payments.entries.fields import KIND
+from mesh.payments.views.night.holdings import Holdings
+
+_HOUSEKEEPING_KINDS: Final = frozenset(
+    {
+        # The ledger's confirmations
+        Kind.ACK_BATCH,
+        Kind.FISCAL_MARK,
+        Kind.RECEIPT,
+        Kind.STANDINGS,
+        Kind.SUCCESSION,
+        # Keys, staff and deliveries
+        Kind.BACKEND_REQUEST,
+        Kind.BUNDLE_KEY,
+        Kind.CARD_KEY,
+        Kind.CARRIED,
+        Kind.CHIP_KEY,
+        Kind.DEVICE,
+        Kind.STAFF,
+        Kind.SUPERVISORS,
+        # Starts, shutdowns and retirements. A manager's other sign-offs come with a WRITE_OFF.
+        Kind.ALLOWANCE_NOTICE,
+        Kind.END,
+        Kind.RULES,
+        Kind.SIGN_OFF,
+        # The archive's own announcement
+        Kind.NIGHT_END,
+        Kind.NIGHT_MARK,
+    }
+)
+"""The control entries that keep arriving while the devices are packed away. Any other kind outdates the archive, so
+one that is forgotten here costs another archive, and never a false "Finished"."""
+
+
+@dataclass(frozen=True, slots=True)
+class FinalArchive:
+    """An archive that was written after the end of the event, when every night was complete."""
+
+    name: str
+    """That of its file."""
+    heads: Mapping[bytes, int]
+    """The last seq that it has of each money and control log."""
+
+    @classmethod
+    def of(cls, name: str, holdings: Holdings) -> FinalArchive:
+        logs = (log_id for log_id, genesis in holdings.geneses.items() if genesis.lane is not Lane.TELEMETRY)
+        return cls(name, {log_id: holdings.held_seq(log_id) for log_id in logs})
+
+    def is_current(self, holdings: Holdings) -> bool:
+        return not any(self._lacks_entries(holdings, log_id) for log_id in holdings.geneses)
+
+    def _lacks_entries(self, holdings: Holdings, log_id: bytes) -> bool:
+        lane = holdings.geneses[log_id].lane
+        archived_seq = max(0, self.heads.get(log_id, 0))  # A new log's genesis is only a restart.
+        held_seq = holdings.held_seq(log_id)
+        if lane is Lane.TELEMETRY or held_seq <= archived_seq:
+            return False
+        if lane is Lane.MONEY:
+            return True
+        later = holdings.batches(log_id, archived_seq + 1, held_seq)
+        return any(fields[KIND] not in _HOUSEKEEPING_KINDS for batch in later for fields in batch.fields)
