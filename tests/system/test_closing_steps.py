@@ -133,6 +133,11 @@ def enter_totals_and_archive(event, user):
     user.submit("/summary/totals", cash=str(event.cash), card="0")
     user.confirm()
     user.open("/closing")
+    archive(user)
+
+
+def archive(user):
+    user.see_step("archive", "next")
     user.submit("/closing/archive")
     user.confirm()
 
@@ -173,6 +178,8 @@ def test_ordinary_event_is_finished_with_two_decisions(tmp_path, stack, require_
     enter_totals_and_archive(event, user)
     back_up(event, user)
     pay_the_guests(event, user)
+    assert user.see_element("#verdict").startswith("Still to do: archive night 1.")
+    archive(user)
     back_up(event, user)
     user.see_step("summary", "done")
     assert not user.has_next_step()
@@ -180,7 +187,8 @@ def test_ordinary_event_is_finished_with_two_decisions(tmp_path, stack, require_
 
     transfers = [(iban, 100 * event.owed[guest]) for guest, iban in ACCOUNTS.items()]
     assert sorted(execute(event.venue / "exports/bank").values()) == sorted(transfers)
-    run_ok(TAPMESH, "settlement", "journal", event.venue, "--csv", tmp_path / "journal.csv")
+    last_archive = event.venue / "exports/archives/night-1-version-2.zip"
+    run_ok(TAPMESH, "settlement", "journal", last_archive, "--csv", tmp_path / "journal.csv")
     assert hledger_balances(tmp_path / "journal.csv") == {
         "Cash": 100 * event.cash,
         "Bank": -sum(cents for _, cents in transfers),

@@ -85,7 +85,8 @@ def close_night(browser, number, stick):
     overview = browser.get("/").text
     assert "No backup has been confirmed" in overview
     assert "this computer has the only copy" in overview
-    assert "End the event Next" in back_up(browser, stick).text
+    done = back_up(browser, stick).text
+    assert "nothing else is needed tonight" in done and "End the event Available" in done
     browser.wait_for("/", "Nothing needs action")
 
 

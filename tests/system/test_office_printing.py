@@ -20,7 +20,7 @@ def test_summary_prints_in_black_with_its_warnings_and_without_controls(tmp_path
 
     user.tab.call("Emulation.setEmulatedMedia", media="print", features=DARK_THEME)
     printed = user.text()
-    assert printed.startswith("Still to do")
+    assert printed.startswith("The event has not ended.")
     assert "Result so far EUR 35.00" in printed and "The figures are provisional" in printed
     assert user.tab.run(CONTROLS) == 0
     assert user.tab.run("getComputedStyle(document.body).color") == "rgb(0, 0, 0)"
