@@ -75,6 +75,9 @@ def amounts_due(form: Submission) -> Page:
         return Page(
             "traders_due.html",
             overview=overview.fields(),
+            statements=overview.contents,
+            total=overview.total,
+            due_columns=text.due_columns,
             owed=overview.owed_rows(),
             deposits=deposits,
             deposits_note=text.DEPOSITS_NOTE,

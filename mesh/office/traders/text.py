@@ -87,6 +87,14 @@ def amount_fields(amounts: Amounts) -> dict[str, Json]:
     return {**amounts.json_fields(), "due_minor": amount_due(amounts)}
 
 
+def due_columns(amounts: Amounts) -> tuple[int, ...]:
+    """Return what is owed to the bars, the other items, the commission with VAT, the payments and the amount due."""
+    terms = settlement(amounts)
+    other = sum(terms[key] for key in ("deposits_charged", "deposits_returned", "top_ups", "payouts", "corrections"))
+    commission = -(terms["commission"] + terms["commission_vat"])
+    return amounts.owed, other, commission, -terms["payments"], amount_due(amounts)
+
+
 def deposit_table(statements: Sequence[Contents]) -> list[tuple[str, ...]]:
     """Return a header and each trader's deposits, the largest excess of returns first. Empty if there are none.
 
@@ -143,7 +151,7 @@ class Overview:
         adjusted = (one.body for one in reader.adjustments if adjusts_credits(reader.holdings.views, one.body))
         self._credits_minor = -sum(line.gross_minor for line in credited) - sum(body.sales_minor for body in adjusted)
         self.contents = [contents for _, contents in self._rows]
-        self._total = sum_amounts(contents.amounts for contents in self.contents)
+        self.total = sum_amounts(contents.amounts for contents in self.contents)
 
     def _bars(self, trader: Trader) -> list[tuple[str, int, range]]:
         views, bars = self._reader.holdings.views, self._book.bars
@@ -160,10 +168,10 @@ class Overview:
             "currency": self._config.currency.code,
             "exponent": self._config.currency.exponent,
             "traders": [self._trader_fields(*row) for row in self._rows],
-            "total": amount_fields(self._total),
+            "total": amount_fields(self.total),
             "own_bars_owed_minor": self._own_minor,
             "excluded_owed_minor": self._excluded_minor,
-            "owed_to_bars_minor": self._total.owed + self._own_minor + self._excluded_minor,
+            "owed_to_bars_minor": self.total.owed + self._own_minor + self._excluded_minor,
             "recovered_returns_minor": self._returns_minor,
             "warnings": list(self._warnings()),
         }
@@ -192,7 +200,7 @@ class Overview:
     def owed_rows(self) -> list[tuple[str, str]]:
         """Return a label and an amount for each part of what is owed to bars, their total, and the credits."""
         owed = {
-            "Traders' bars": self._total.owed,
+            "Traders' bars": self.total.owed,
             "The organiser's own bars": self._own_minor,
             **({"Refunds after a cutoff, left out": self._excluded_minor} if self._excluded_minor else {}),
             **({"Recovered deposit returns": -self._returns_minor} if self._returns_minor else {}),
@@ -228,7 +236,7 @@ class Overview:
             for _, contents in self._rows
         ]
         titles = ("Owed to its bars", "Deposits", "Top-ups", "Commission", *map(str.title, extra), "Payments", "Due")
-        table = [("Trader", *titles, "Status"), *rows, ("Total", *cells(self._total))]
+        table = [("Trader", *titles, "Status"), *rows, ("Total", *cells(self.total))]
         yield from format_table(table, f"<{'>' * len(titles)}<")
         yield "Note: Commission includes its VAT. If the amount due is negative, the trader owes the organiser."
 
