@@ -1,4 +1,4 @@
-"""A statement as a printable page. It depends only on the statement's data and on the language."""
+"""A statement as a printable page. It depends only on the statement's data, format and language."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ from mesh.core.chain import EntryBatch, Genesis, parse_genesis, verify_tip
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.signing import Domain
-from mesh.errors import PeerError
+from mesh.errors import PeerError, TapmeshError
 from mesh.office.traders.documents import render_html
 from mesh.office.traders.excerpts import Excerpt, count_missing
 from mesh.office.traders.figures import AppliedAdjustment, compute_figures
@@ -40,6 +40,7 @@ from mesh.payments.entries.tap_body import decode_abort, decode_tap
 from mesh.payments.entries.top_up_credit import TopUpCredit
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.formats.format_history import StatementFormat
 from mesh.payments.views.night.adjustments import NightAdjustment
 from mesh.payments.views.night.holdings import Holdings
 from mesh.shell.identity.keys import Identity
@@ -74,7 +75,7 @@ class VerifiedStatement:
 
     @property
     def is_page_reproduced(self) -> bool:
-        """True if this version renders the signed page. Another version or translation may word it otherwise."""
+        """True if the signed page is the rendering of the data. Another translation may word it otherwise."""
         return any(self.documents.html == render_html(self.statement, shipped_catalogue(one), one) for one in LANGUAGES)
 
 
@@ -114,7 +115,7 @@ def _claimed_ranges(statement: Statement) -> dict[str, list[tuple[int, int]]]:
 
 
 def verify_evidence(path: Path, root: VenueRoot) -> VerifiedStatement:
-    """Recompute a statement with only the venue's certificate, or raise :class:`BadStatement`."""
+    """Recompute a statement with only the venue's certificate, or raise :class:`BadStatement` or `NewerFormat`."""
     try:
         with open_signed_zip(path, root, EVIDENCE) as (archive, signer):
             if Role.MANAGER not in signer.roles:
@@ -132,6 +133,15 @@ def verify_evidence(path: Path, root: VenueRoot) -> VerifiedStatement:
             return VerifiedStatement(statement, signer, documents, entries, len(unexplained), sum(unexplained))
     except PeerError as error:
         raise BadStatement(f"{path} is not a valid statement: {error}. Ask the organiser for a new copy") from error
+
+
+def read_stated_format(path: Path, root: VenueRoot) -> StatementFormat | None:
+    """Return the format of an evidence file. None if there is no such file, or it cannot be read."""
+    try:
+        with open_signed_zip(path, root, EVIDENCE) as (archive, _):
+            return decode_statement(_read_member(archive, _DATA)).contents.format
+    except TapmeshError:
+        return None
 
 
 def check_documents(verified: VerifiedStatement, paths: Sequence[Path]) -> None:

@@ -23,7 +23,7 @@ from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import Record, Trader, TraderBook
 from mesh.office.traders.documents import render_html
 from mesh.office.traders.drafts import Refused
-from mesh.office.traders.evidence import Documents, write_evidence
+from mesh.office.traders.evidence import Documents, read_stated_format, write_evidence
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, EarlierStatement, Statement
@@ -163,6 +163,8 @@ class TraderOffice:
     def write(self, issue: Issue, directory: Path, presentation: Presentation) -> None:
         """Create a statement's three files. Existing ones are kept, and must be identical."""
         statement = issue.statement
+        if earlier_format := read_stated_format(directory / f"{issue.stem}.zip", self.manager.identity.root):
+            statement = statement.with_format(earlier_format)  # It may have been written before an upgrade.
         documents = Documents(
             render_html(statement, presentation.catalogue, presentation.language),
             render_csv(statement, decimal_comma=presentation.decimal_comma),

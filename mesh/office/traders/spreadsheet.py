@@ -1,4 +1,4 @@
-"""A statement as CSV (docs/spec/statement.md). Verification compares it byte for byte, also with earlier releases."""
+"""A statement as CSV (docs/spec/statement.md). Verification compares it byte for byte: see `StatementFormat`."""
 
 from __future__ import annotations
 

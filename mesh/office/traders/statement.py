@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from mesh.errors import PeerError
 from mesh.office.traders.figures import AppliedAdjustment, Figures, LostCredits, night_amounts, sum_amounts
 from mesh.payments.entries.trader import Amounts, Commission
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.format_history import StatementFormat
 
 WHOLE_EVENT: Final = 0
 """The night of a statement for the whole event."""
@@ -120,6 +121,8 @@ class Contents:
     """The names of those that are lost, revoked or copied."""
     has_doubtful_returns: bool = False
     """True if its deposit returns exceed a cap, or are part of more than the event sold."""
+    format: StatementFormat = field(default_factory=StatementFormat.latest)
+    """How it is rendered. The digest omits this, so that an upgrade alone issues no new statement."""
 
     @property
     def withheld_minor(self) -> int:
@@ -160,6 +163,9 @@ class Statement:
     signer: str
     previous: EarlierStatement | None
     contents: Contents
+
+    def with_format(self, statement_format: StatementFormat) -> Statement:
+        return replace(self, contents=replace(self.contents, format=statement_format))
 
     @property
     def is_correction(self) -> bool:

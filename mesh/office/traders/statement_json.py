@@ -25,6 +25,7 @@ from mesh.office.traders.statement import (
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.trader import Amounts, Commission
 from mesh.payments.formats.currency import CURRENCY_EXPONENT_MAX, Currency, is_currency_code
+from mesh.payments.formats.format_history import FIRST_VERSION, StatementFormat
 
 _SCHEMA: Final[dict[type, dict[str, Any]]] = {
     Statement: {"number": int, "day": str, "signer": str, "previous": EarlierStatement | None, "contents": Contents},
@@ -103,31 +104,42 @@ _OPTIONAL_KEYS: Final = frozenset(
 
 
 def encode_statement(statement: Statement) -> bytes:
-    return _encode(statement)
+    document, version = _dump(statement), statement.contents.format.version
+    if version != FIRST_VERSION:  # Releases up to 0.6 read the first version, but refuse any key that they do not know.
+        document = {"version": version, **document}
+    return _encode(document)
 
 
 def contents_digest(contents: Contents) -> bytes:
     """Return the hash by which a manager's entry identifies what a statement says."""
-    return hashlib.sha256(_encode(contents)).digest()
+    return hashlib.sha256(_encode(_dump(contents))).digest()
 
 
 def decode_statement(data: bytes) -> Statement:
-    """Parse the result of :func:`encode_statement`, or raise :class:`BadStatement`."""
+    """Parse the result of :func:`encode_statement`, or raise :class:`BadStatement` or `NewerFormat`."""
     try:
-        statement: Statement = _load(Statement, json.loads(data))
+        document = _load(dict, json.loads(data))
+        statement_format = _decode_format(document.pop("version", FIRST_VERSION))
+        statement: Statement = _load(Statement, document)
     except (ValueError, TypeError, RecursionError) as error:
-        raise BadStatement(f"its data is malformed, or from a newer version of tapmesh ({error})") from error
+        raise BadStatement(f"its data is malformed ({error})") from error
     currency = statement.contents.currency
     if not (is_currency_code(currency.code) and 0 <= currency.exponent <= CURRENCY_EXPONENT_MAX):
         raise BadStatement("its currency is invalid")
-    return statement
+    return statement.with_format(statement_format)
 
 
-def _encode(value: Statement | Contents) -> bytes:
-    return (json.dumps(_dump(value), ensure_ascii=False, indent=1) + "\n").encode()
+def _decode_format(version: object) -> StatementFormat:
+    if type(version) is not int or version < FIRST_VERSION:
+        raise ValueError("expected a version")
+    return StatementFormat.read(version, "this statement")
 
 
-def _dump(value: object) -> object:
+def _encode(document: object) -> bytes:
+    return (json.dumps(document, ensure_ascii=False, indent=1) + "\n").encode()
+
+
+def _dump(value: object) -> Any:
     if isinstance(value, Amounts):
         return value.stored()
     if isinstance(value, tuple):

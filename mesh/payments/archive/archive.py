@@ -19,6 +19,7 @@ from mesh.payments.archive.container import BadArchive, create_signed_zip, open_
 from mesh.payments.archive.holdings import ArchiveHoldings
 from mesh.payments.archive.logs import archived_log_ids, log_member, write_log
 from mesh.payments.archive.manifest import Manifest, decode_manifest, encode_manifest, linked_peers
+from mesh.payments.formats.format_history import ArchiveFormat
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.faults import StoredHoldings
 from mesh.payments.views.night.holdings import Holdings
@@ -133,7 +134,8 @@ def write_archive(
             withheld = []
             for log_id in track(sorted(holdings.geneses), "Archiving entries"):
                 withheld += write_log(archive, holdings, log_id)
-            manifest = Manifest(report.night, report.unix_ms, config, tuple(withheld), linked_peers(live))
+            peers = linked_peers(live)
+            manifest = Manifest(report.night, report.unix_ms, config, tuple(withheld), peers, ArchiveFormat.latest())
             archive.writestr(MANIFEST, encode_manifest(manifest, identity.root))
             verified = set(filter(holdings.is_verified, holdings.geneses))
             with _replay(archive, identity.root, identity.certificate, verified) as (archived, checked):
@@ -153,7 +155,7 @@ def write_archive(
 
 
 def verify_archive(path: Path, root: VenueRoot) -> CheckedArchive:
-    """Check an archive against the venue's root certificate, or raise :class:`BadArchive`."""
+    """Check an archive against the venue's root certificate, or raise :class:`BadArchive` or `NewerFormat`."""
     with open_archive(path, root) as archive:
         return archive.checked
 
@@ -162,13 +164,14 @@ def verify_archive(path: Path, root: VenueRoot) -> CheckedArchive:
 def open_archive(path: Path, root: VenueRoot) -> Iterator[OpenArchive]:
     """Like :func:`verify_archive`, but keep the entries readable until the block ends."""
     with _naming_the_file(path), open_signed_zip(path, root) as (archive, signer):
+        manifest = decode_manifest(_read_json(archive, MANIFEST))
         stated = _read_json(archive, REPORT)
         with _replay(archive, root, signer) as (holdings, checked):
             if problem := _signer_problem(holdings):
                 raise BadArchive(problem)
             _compare_reports(stated, json.loads(json.dumps(report_fields(checked.report))))
             _check_names(archive, is_complete=checked.report.is_complete)
-            yield OpenArchive(holdings, decode_manifest(_read_json(archive, MANIFEST)), checked)
+            yield OpenArchive(holdings, manifest, checked)
 
 
 def read_stated_root(path: Path) -> VenueRoot:

@@ -26,7 +26,7 @@ from mesh.errors import PeerError
 from mesh.limits import ENTRY_KIND_MAX
 from mesh.payments.archive.container import BadArchive
 from mesh.payments.archive.logs import archived_log_ids, read_lines, read_log
-from mesh.payments.archive.manifest import EARLIER_GAPS_MAX, Manifest, WithheldEntry
+from mesh.payments.archive.manifest import Manifest, WithheldEntry
 from mesh.payments.entries.fields import TIME_MS
 from mesh.payments.views.config.document import VenueConfig, VenueConfigView
 from mesh.payments.views.device_views import DeviceViews
@@ -57,12 +57,8 @@ class ArchiveHoldings:
         self, archive: ZipFile, root: VenueRoot, signer: DeviceCertificate, manifest: Manifest, tables: Tables
     ) -> None:
         self._archive, self._root, self.certificate = archive, root, signer
-        self.views = DeviceViews(root, tables=tables)
+        self.views = DeviceViews(root, tables=tables, archive_format=manifest.format)
         self.views.venue = _StatedConfigView(manifest.config)
-        self.views.closes.is_inferred = not manifest.has_numbered_nights
-        self.views.closes.gaps_max = None if manifest.has_all_gaps else EARLIER_GAPS_MAX
-        self.views.closes.counts_late_top_ups = manifest.counts_late_top_ups
-        self.views.kept_top_ups.is_ignored = not manifest.reads_kept_top_ups
         self.geneses: dict[bytes, Genesis] = {}
         self.last_ms: dict[bytes, int] = {}
         self.entries = 0

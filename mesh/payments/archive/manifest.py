@@ -12,13 +12,15 @@ from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
 from mesh.limits import ENTRY_SEQ_MAX, TIME_MS_MAX, VENUE_NAME_CHARS_MAX
 from mesh.payments.archive.container import BadArchive
 from mesh.payments.formats.currency import CURRENCY_EXPONENT_MAX, Currency
+from mesh.payments.formats.format_history import FIRST_VERSION, ArchiveFormat
 from mesh.payments.formats.offline_limits import BOUNDS, ConfiguredLimits
 from mesh.payments.views.config.bars import decode_bars
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.presence import LiveStatus
 
 _Value = TypeVar("_Value")
-EARLIER_GAPS_MAX: Final = 1000
+_RELEASED_FLAGS: Final = ("numbered_nights", "all_gaps", "late_top_ups", "kept_top_ups")
+"""Versions 2 to 5 each added one of these keys. Releases up to 0.6 write and read them in place of `version`."""
 _OPTIONAL_NUMBERS: Final = (
     "giveaway_limit_minor",
     "deposit_limit_minor",
@@ -56,14 +58,7 @@ class Manifest:
     withheld: tuple[WithheldEntry, ...]
     peers: tuple[LinkedPeer, ...] | None
     """The signer's links at that time; None if its program was not running."""
-    has_numbered_nights: bool = True
-    """False in the archives of 73e99c44, which inferred the nights."""
-    has_all_gaps: bool = True
-    """False in archives up to f832ccff, whose reports examined at most `EARLIER_GAPS_MAX` wristbands with gaps."""
-    counts_late_top_ups: bool = True
-    """False in archives up to 505345ab, whose counted drawers did not expect interrupted top-ups."""
-    reads_kept_top_ups: bool = True
-    """False in archives up to f3c1a74c, which may contain an upgraded till's KEPT_TOP_UP entries, but ignored them."""
+    format: ArchiveFormat
 
     def live_status(self, signer: DeviceCertificate) -> LiveStatus | None:
         """Return as much of the signer's status document as the report needs."""
@@ -87,11 +82,9 @@ def linked_peers(live: LiveStatus | None) -> tuple[LinkedPeer, ...] | None:
 def encode_manifest(manifest: Manifest, root: VenueRoot) -> bytes:
     config = manifest.config
     document = {
+        "version": manifest.format.version,
         "night": manifest.night,
-        "numbered_nights": manifest.has_numbered_nights,
-        "all_gaps": manifest.has_all_gaps,
-        "late_top_ups": manifest.counts_late_top_ups,
-        "kept_top_ups": manifest.reads_kept_top_ups,
+        **dict.fromkeys(_RELEASED_FLAGS, True),
         "unix_ms": manifest.unix_ms,
         "root": root.der,
         "settings": {
@@ -116,7 +109,8 @@ def encode_manifest(manifest: Manifest, root: VenueRoot) -> bytes:
 
 
 def decode_manifest(document: dict[str, Any]) -> Manifest:
-    """Validate the parsed JSON, or raise :class:`BadArchive`. Unknown keys are ignored."""
+    """Validate the parsed JSON, or raise :class:`BadArchive` or `NewerFormat`. Unknown keys are ignored."""
+    archive_format = _decode_format(document)  # First, because a newer version may lay out the rest differently.
     withheld = (
         WithheldEntry(
             log_id=_hex(one, "log_id", LOG_ID_BYTES),
@@ -130,17 +124,13 @@ def decode_manifest(document: dict[str, Any]) -> Manifest:
     config = _decode_settings(_field(document, "settings", dict))
     peers = None if document.get("peers") is None else tuple(map(_decode_peer, _field(document, "peers", list)))
     night, unix_ms = _number(document, "night", 1), _number(document, "unix_ms")
-    return Manifest(
-        night=night,
-        unix_ms=unix_ms,
-        config=config,
-        withheld=tuple(withheld),
-        peers=peers,
-        has_numbered_nights=document.get("numbered_nights") is True,
-        has_all_gaps=document.get("all_gaps") is True,
-        counts_late_top_ups=document.get("late_top_ups") is True,
-        reads_kept_top_ups=document.get("kept_top_ups") is True,
-    )
+    return Manifest(night, unix_ms, config, tuple(withheld), peers, archive_format)
+
+
+def _decode_format(document: dict[str, Any]) -> ArchiveFormat:
+    if "version" in document:
+        return ArchiveFormat.read(_number(document, "version", FIRST_VERSION), "this archive")
+    return ArchiveFormat(FIRST_VERSION + sum(document.get(key) is True for key in _RELEASED_FLAGS))
 
 
 def _encode_peer(peer: LinkedPeer) -> dict[str, object]:

@@ -29,6 +29,7 @@ from mesh.payments.entries.tap_body import TapValues
 from mesh.payments.entries.tap_validation import TapValidation
 from mesh.payments.entries.trader import Assignment, decode_assignment
 from mesh.payments.formats.chip_keys import ChipKeys, may_hold_chip_keys
+from mesh.payments.formats.format_history import ArchiveFormat
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.document import VenueConfig, VenueConfigView
 from mesh.payments.views.giveaways.deposits import DepositsView
@@ -87,9 +88,12 @@ class DeviceViews:
         *,
         own_logs: AbstractSet[bytes] = frozenset(),
         tables: Tables | None = None,
+        archive_format: ArchiveFormat | None = None,
     ) -> None:
         self.tables = tables = Tables() if tables is None else tables
         self.root, self.own_logs = root, own_logs
+        self.archive_format = archive_format or ArchiveFormat.latest()
+        """How night reports are computed. Only the views of an earlier release's archive have an earlier version."""
         self.trust = TrustView(tables)
         self.cards = WristbandsView(self.trust, sharing, tables, rules=self.money_rules, judged=self._fold_taps)
         self.venue = VenueConfigView(self.trust)

@@ -63,6 +63,8 @@ def kept_top_ups(views: DeviceViews, serial: int | None = None) -> dict[bytes, U
     """Return those for which staff ever answered "kept", at one till or at all, by tap id."""
     if not rules_of(views.money_rules()).has_adjustments:
         return {}
+    if not views.archive_format.reads_kept_top_ups:  # An upgraded till's entries may be in an older office's archive.
+        return {}
     listed: dict[bytes, UnfinishedTopUp] = {}
     for entry, kept in views.kept_top_ups.trusted(serial):
         till = views.closes.geneses[entry.log_id].certificate

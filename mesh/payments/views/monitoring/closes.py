@@ -64,12 +64,6 @@ class ClosesView:
         self.geneses: dict[bytes, Genesis] = {}
         """The geneses of all logs, by log id."""
         self.version = 0
-        self.is_inferred = False
-        """True for the entries of an archive of 73e99c44, whose nights follow :mod:`.views.night.inferred`."""
-        self.gaps_max: int | None = None
-        """For an archive of an earlier release, the number of wristbands whose gaps its report examined."""
-        self.counts_late_top_ups = True
-        """False for an archive whose report left an interrupted top-up as its drawer's surplus."""
         self._logs: defaultdict[int, set[bytes]] = defaultdict(set)
         self._entries: defaultdict[Kind, defaultdict[int, dict[bytes, Signed[Any]]]]
         self._entries = defaultdict(lambda: defaultdict(dict))

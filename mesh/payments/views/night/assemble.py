@@ -81,7 +81,8 @@ class NightReporter:
         self._presence = presence_section(holdings, now_ms, live, is_metered=self._local.is_metered)
         unknown = self._presence.unknown
         self._active = {serial for serial, evidence in self._presence.devices.items() if evidence.is_active}
-        self._nights = inferred_nights(views, self._active) if views.closes.is_inferred else find_nights(views)
+        is_numbered = views.archive_format.has_numbered_nights
+        self._nights = find_nights(views) if is_numbered else inferred_nights(views, self._active)
         self._remedies = _remedies(holdings, local)
         self.undecided, self._cases = find_undecided(holdings, self._wording, self._remedies)
         unknown_registers = {device.serial for device in find_unknown_registers(views, unknown)}

@@ -22,7 +22,7 @@ def measure_nights(
     without an entry, each with the night in which the last one was seen. Such taps, and managers' decisions, state no
     night, so they hold up the newest.
     """
-    if holdings.views.closes.is_inferred:
+    if not holdings.views.archive_format.has_numbered_nights:
         return measure_inferred_nights(holdings, active)
     gauge, newest = _Gauge(holdings, active), current_night(nights).number
     suspects = {serial for serial, seen in (doubted or {}).items() if not gauge.is_given_up(serial, seen, newest)}

@@ -65,7 +65,7 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
         stated = holdings.views.venue.bars().stated(log.genesis)
         for (_, last_seq, totals, _, cash_count), change_minor in _with_kept_cash(log, kept):
             kept_minor += change_minor
-            # An archive of 73e99c44 has a revoked device's untrusted logs in no night, and their drawers in every one.
+            # An archive of 0.2a has a revoked device's untrusted logs in no night, and their drawers in every one.
             nights = {index.night_of(log.log_id, last_seq)} if log.log_id in index else {1, index.newest}
             if not used_in or (totals and totals.cash_postings):
                 bar = stated
@@ -149,7 +149,7 @@ def adjust_drawers(
             if corrected is not None and (growth_minor < 0 or is_closed):
                 adjusted[-age] = corrected
                 continue
-        if body.gap == UNFINISHED_TOP_UP and views.closes.counts_late_top_ups:
+        if body.gap == UNFINISHED_TOP_UP and views.archive_format.counts_late_top_ups:
             in_night = (fit for fit in _correct_counts(adjusted, body, night) if night in fit.shift.nights)
             best = min(in_night, default=None)
             if best is not None and best.growth_minor < 0:

@@ -1,4 +1,4 @@
-"""The rule by which 73e99c44 inferred nights from stops, restarts and clocks (docs/spec/night.md).
+"""The rule by which 0.2a inferred nights from stops, restarts and clocks (docs/spec/night.md).
 
 It is kept only to verify that release's archives, and to divide the nights that it archived. Its results must not
 change.
@@ -54,7 +54,7 @@ class InferredPart:
 
 
 def archived_parts(views: DeviceViews) -> list[tuple[int, InferredPart]]:
-    """Return the devices' parts of all nights up to the last one that 73e99c44 archived, each with its number."""
+    """Return the devices' parts of all nights up to the last one that 0.2a archived, each with its number."""
     ends = (end for end in views.closes.night_ends() if views.closes.companion(end) is None)
     last = max((end.body.night for end in ends), default=0)
     nights = _infer_nights(views, ())[:last] if last else []
@@ -62,7 +62,7 @@ def archived_parts(views: DeviceViews) -> list[tuple[int, InferredPart]]:
 
 
 def inferred_nights(views: DeviceViews, active: Container[int] = ()) -> list[Night]:
-    """Return all nights as an archive of 73e99c44 divides them."""
+    """Return all nights as an archive of 0.2a divides them."""
     ended = {end.body.night for end in views.closes.night_ends()}
     return [
         Night(number, tuple(_as_device_night(number, part) for part in parts), number in ended)
@@ -71,7 +71,7 @@ def inferred_nights(views: DeviceViews, active: Container[int] = ()) -> list[Nig
 
 
 def measure_inferred_nights(holdings: LogExtents, active: Container[int]) -> list[NightProgress]:
-    """Return all nights as an archive of 73e99c44 reports them."""
+    """Return all nights as an archive of 0.2a reports them."""
     views = holdings.views
     excused = defaultdict[int, set[bytes]](set)
     return [

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
@@ -27,6 +27,9 @@ from mesh.payments.views.wristbands.balance import compute_balance
 from mesh.payments.views.wristbands.gap_search import HistoryGap, find_gaps
 from mesh.payments.views.wristbands.statement import wristband_statement
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, WristbandSource, WriterProof
+
+_EARLIER_GAPS_MAX: Final = 1000
+"""The number of wristbands with gaps that the reports of releases up to 0.2b examined."""
 
 
 @dataclass(slots=True)
@@ -110,7 +113,10 @@ def find_missing_on_wristbands(
 ) -> defaultdict[int | None, MissingMoney]:
     """Like :func:`find_missing_money`, but without the evidence of the ledger's acknowledgements."""
     missing: defaultdict[int | None, MissingMoney] = defaultdict(MissingMoney)
-    for gap in _proven_gaps(holdings.views, reader.source, sorted(cards)[: holdings.views.closes.gaps_max]):
+    examined = sorted(cards)
+    if not holdings.views.archive_format.examines_all_gaps:
+        examined = examined[:_EARLIER_GAPS_MAX]
+    for gap in _proven_gaps(holdings.views, reader.source, examined):
         found = missing[_last_writer(gap).serial]
         if (tap := gap.witness.tap) is not None:
             found.witnesses.append((reader.log_ids[tap.log], tap.seq))
@@ -203,9 +209,9 @@ def doubted_devices(missing: Mapping[int | None, MissingMoney], index: NightInde
 def _unfinished_amounts(views: DeviceViews) -> set[_UnfinishedAmount]:
     """Return the taps that devices have reported as unfinished.
 
-    An archive of 73e99c44 disregards those before a restart.
+    An archive of 0.2a disregards those before a restart.
     """
-    if views.closes.is_inferred:
+    if not views.archive_format.has_numbered_nights:
         ends = [(reader.device, reader.unfinished) for reader in views.ends.ended(views.trust.counts)]
     else:
         ends = [

@@ -30,7 +30,7 @@ _Spans: TypeAlias = dict[int, dict[bytes, range]]
 
 def find_nights(views: DeviceViews) -> list[Night]:
     """Return the nights that have begun, oldest first; always at least one. Any corrections come last."""
-    if views.closes.is_inferred:
+    if not views.archive_format.has_numbered_nights:
         return inferred_nights(views)
     sign_offs, archives = defaultdict(list), defaultdict[int, list[NightEndBody]](list)
     for entry in views.closes.sign_offs():

@@ -27,7 +27,7 @@ class UnnumberedHistory:
         self._write_offs = [one.body for one in views.closes.write_offs() if views.closes.companion(one) is None]
         self._inferred = archived_parts(views)
         self.fixed = {log_id: night for night, part in self._inferred if part.is_final for log_id in part.logs}
-        """The night of each log that an archive of 73e99c44 has divided."""
+        """The night of each log that an archive of 0.2a has divided."""
         self._rows = {
             (night, row.device): row for night, ends in archives.items() for end in ends for row in end.roster
         }

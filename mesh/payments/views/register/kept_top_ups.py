@@ -18,8 +18,6 @@ class KeptTopUpsView:
         self._trust = trust
         self._entries: Table[tuple[bytes, int, bytes]] = tables.open("kept top-ups", decode=tuple, cached=True)
         """The log id, seq and body, by entry id."""
-        self.is_ignored = False
-        """True for the archive of an earlier release, whose report did not read these entries."""
 
     def fold(self, batch: EntryBatch) -> None:
         """Add a batch of a till's money log. A malformed entry is ignored."""
@@ -31,8 +29,6 @@ class KeptTopUpsView:
 
     def trusted(self, serial: int | None = None) -> list[tuple[KnownHead, KeptTopUp]]:
         """Return the position and the body of each trusted entry of one till, or of all, by log id and seq."""
-        if self.is_ignored:
-            return []
         rows = sorted(
             (log_id, seq, entry_id, body)
             for entry_id, (log_id, seq, body) in self._entries.items()

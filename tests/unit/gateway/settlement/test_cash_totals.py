@@ -3,6 +3,7 @@
 import json
 from copy import copy
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,13 +16,13 @@ from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.closing.open_items import Risk
 from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.payments.archive import archive
-from mesh.payments.archive.manifest import Manifest
 from mesh.payments.entries.end import EndBody, UnfinishedTap
 from mesh.payments.entries.kept_top_up import KeptTopUp
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.night_mark import NightEvent
 from mesh.payments.entries.takings import CashAndCard, ReceivedTakings
 from mesh.payments.entries.till import TillAction
+from mesh.payments.formats.format_history import ArchiveFormat
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.adjusting.unposted import Verdict
 from mesh.payments.views.night.assemble import night_report
@@ -164,12 +165,12 @@ def test_answer_after_a_cutoff_is_ignored(event):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("is_current", "difference"), [(True, -20_00), (False, 0)])
-def test_archive_of_an_earlier_office_ignores_an_answer(event, tmp_path, monkeypatch, is_current, difference):
+@pytest.mark.parametrize(("version", "difference"), [(5, -20_00), (4, 0)])
+def test_archive_of_an_earlier_office_ignores_an_answer(event, tmp_path, monkeypatch, version, difference):
     event.keep()
     event.end_with_torn_top_up(counted=200_00)
     event.upload()
-    monkeypatch.setattr(archive, "Manifest", partial(Manifest, reads_kept_top_ups=is_current))
+    monkeypatch.setattr(archive, "ArchiveFormat", Mock(latest=lambda: ArchiveFormat(version)))
     tapmesh("night", "close", event.ledger, "--out", tmp_path / "night.zip")
     (drawer,) = archive.verify_archive(tmp_path / "night.zip", event.venue.root).report.drawers
     assert drawer.difference_minor == difference
@@ -212,11 +213,11 @@ def test_torn_top_up_by_card_is_never_cash(event):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("is_current", "surplus"), [(True, 0), (False, 20_00)])
-def test_archive_keeps_its_drawers(event, tmp_path, monkeypatch, is_current, surplus):
+@pytest.mark.parametrize(("version", "surplus"), [(4, 0), (3, 20_00)])
+def test_archive_keeps_its_drawers(event, tmp_path, monkeypatch, version, surplus):
     event.end_with_torn_top_up(counted=220_00)
     event.upload()
-    monkeypatch.setattr(archive, "Manifest", partial(Manifest, counts_late_top_ups=is_current))
+    monkeypatch.setattr(archive, "ArchiveFormat", Mock(latest=lambda: ArchiveFormat(version)))
     tapmesh("night", "close", event.ledger, "--out", tmp_path / "night.zip")
     (drawer,) = archive.verify_archive(tmp_path / "night.zip", event.venue.root).report.drawers
     assert drawer.difference_minor == surplus

@@ -21,6 +21,7 @@ from mesh.payments.archive import archive as archive_module
 from mesh.payments.archive.container import ARCHIVE_BYTES_MAX, create_signed_zip
 from mesh.payments.archive.logs import log_member
 from mesh.payments.archive.manifest import decode_manifest
+from mesh.payments.formats.format_history import ArchiveFormat
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.shell.storage.store import REPLICA_FILE
@@ -176,6 +177,37 @@ def test_signer_cannot_misstate_the_entries(event, archive):
     ):
         changed = {name: data for name, data in (files | changes).items() if data is not None}
         assert cause in refusal(event, sign(event, changed))
+
+
+def test_manifest_without_its_version_reads_as_that_of_release_0_6(archive):
+    manifest = json.loads(members(archive)["manifest.json"])
+    assert manifest.pop("version") == ArchiveFormat.latest().version
+    assert decode_manifest(manifest).format == ArchiveFormat(5)
+
+
+def test_newer_version_asks_for_an_upgrade_only_if_it_is_signed(event, archive):
+    newer = {"manifest.json": json.dumps({"version": ArchiveFormat.latest().version + 1})}
+    message = refusal(event, sign(event, newer), code=2)
+    assert "Upgrade tapmesh" in message and "not a valid" not in message
+    stranger = Venue("Elsewhere").device("Ledger", Role.SETTLEMENT)
+    assert "another venue" in refusal(event, sign(event, newer, stranger))
+
+
+@pytest.mark.parametrize("version", [0, "5", None])
+def test_malformed_version_is_refused(event, archive, version):
+    files = members(archive)
+    files["manifest.json"] = json.dumps(json.loads(files["manifest.json"]) | {"version": version})
+    assert "no valid 'version'" in refusal(event, sign(event, files))
+
+
+@pytest.mark.parametrize("version", range(1, ArchiveFormat.latest().version + 1))
+def test_signer_cannot_misstate_an_amount_by_claiming_a_version(event, archive, version):
+    files = members(archive)
+    report, manifest = json.loads(files["report.json"]), json.loads(files["manifest.json"])
+    files["manifest.json"] = json.dumps(manifest | {"version": version})
+    for key, amount in (("totals", "lost_minor"), ("money", "in_ledger_minor")):
+        files["report.json"] = json.dumps(report | {key: report[key] | {amount: 1}})
+        assert f"in: {key}" in refusal(event, sign(event, files))
 
 
 def test_only_unrevoked_gateways_managers_and_services_may_sign(event, archive):

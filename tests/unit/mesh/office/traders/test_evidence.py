@@ -10,7 +10,7 @@ import pytest
 
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.office.traders.evidence import EVIDENCE
+from mesh.office.traders.evidence import EVIDENCE, verify_evidence
 from mesh.office.traders.excerpts import Excerpt
 from mesh.office.traders.figures import compute_figures
 from mesh.office.traders.spreadsheet import render_csv
@@ -18,6 +18,7 @@ from mesh.office.traders.statement_json import decode_statement, encode_statemen
 from mesh.payments.archive.container import create_signed_zip
 from mesh.payments.archive.logs import log_member
 from mesh.payments.entries.night_mark import NightEvent
+from mesh.payments.formats.format_history import StatementFormat, _Since
 from tests.support.factory import Venue
 from tests.support.night.closing import tapmesh
 from tests.support.settlement.trader_event import BEER, CASH, FRIES, TraderEvent
@@ -192,3 +193,37 @@ def test_signer_cannot_count_a_night_twice(forgery):
 def test_malformed_data_is_refused(forgery, data):
     forgery.members["statement.json"] = data
     assert "malformed" in forgery.verify()
+
+
+def test_newer_version_asks_for_an_upgrade(event, forgery):
+    forgery.members = {"statement.json": json.dumps({"version": StatementFormat.latest().version + 1})}
+    message = forgery.verify(code=2)
+    assert "Upgrade tapmesh" in message and "not a valid" not in message
+    assert "is not a manager" in forgery.verify(signer=event.bars[0].device)
+
+
+@pytest.mark.parametrize("version", [0, "1", True, None])
+def test_malformed_version_is_refused(forgery, version):
+    data = json.loads(forgery.members["statement.json"])
+    forgery.members["statement.json"] = json.dumps(data | {"version": version})
+    assert "malformed" in forgery.verify()
+
+
+def test_new_column_leaves_issued_files_valid_and_unchanged(event, tmp_path, monkeypatch):
+    def render_with_new_column(statement, **options):
+        csv = render_csv(statement, **options)
+        return csv.replace(b"\r\n", b",new\r\n") if statement.contents.format.has_new_column else csv
+
+    issued = event.evidence["Anna"].read_bytes()
+    newer = StatementFormat(StatementFormat.latest().version + 1)
+    monkeypatch.setattr(StatementFormat, "has_new_column", _Since(newer.version), raising=False)
+    for module in ("office", "evidence"):
+        monkeypatch.setattr(f"mesh.office.traders.{module}.render_csv", render_with_new_column)
+    assert not event.issue()["Anna"]["is_new"]
+    assert event.evidence["Anna"].read_bytes() == issued
+    assert "is valid" in event.verify(event.evidence["Anna"])
+
+    monkeypatch.setattr(event, "out", tmp_path)
+    verified = verify_evidence(Path(event.issue()["Anna"]["evidence"]), event.venue.root)
+    assert (verified.statement.number, verified.statement.contents.format) == (1, newer)
+    assert b",new" in verified.documents.csv

@@ -6,6 +6,7 @@ from gateway.office.text.cases_json import history_document
 from mesh.core.kinds import Kind
 from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
 from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.format_history import ArchiveFormat
 from mesh.payments.views.missing_taps import wristband_source
 from mesh.payments.views.night.missing_money import find_missing_on_wristbands
 from mesh.payments.views.night.wristbands import TapReader
@@ -150,6 +151,6 @@ def test_totals_include_more_than_a_thousand_wristbands(scene):
     replica, cards = scene.replica(), [band.card for band in bands]
     (found,) = find_missing_on_wristbands(replica, TapReader(replica), cards).values()
     assert found.shared_debits_minor == scene.missing_minor == 1001
-    replica.views.closes.gaps_max = 1000  # An earlier release's archive must keep its figures.
+    replica.views.archive_format = ArchiveFormat(2)  # An earlier release's archive must keep its figures.
     (archived,) = find_missing_on_wristbands(replica, TapReader(replica), cards).values()
     assert archived.shared_debits_minor == 1000
