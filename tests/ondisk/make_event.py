@@ -116,13 +116,13 @@ def dump_ledger(server):
     return dump_database(server)
 
 
+def without_owner(member):
+    member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
+    return member
+
+
 def save(event, name, reports):
     """Write `events/NAME.tar.gz` with the event's files, and with what its version prints for `reports`."""
-
-    def without_owner(member):
-        member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
-        return member
-
     # Copy first: the programs were killed, and a report may checkpoint the write-ahead logs that they left.
     target = event.directory.with_name("recording")
     shutil.copytree(event.directory, target, ignore=shutil.ignore_patterns("*.sock", "*-shm", "*lock"))
