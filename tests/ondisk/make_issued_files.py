@@ -25,13 +25,21 @@ def latest_name():
     return f"archive{ArchiveFormat.latest().version}-statement{StatementFormat.latest().version}-issued"
 
 
-def issue(event, out):
-    ledger, office = event.directory / "settlement", event.directory / "office"
+def archive_night(event, out, night=1):
     (out / "gateway").mkdir(parents=True)
     shutil.copy(event.directory / "gateway" / "root.pem", out / "gateway")
-    event.run("night", "close", "--dir", ledger, "--night=1", "--incomplete", "--out", out / "night-1.zip")
-    network = ("--no-mdns", "--interface", HOST)
-    event.run("traders", "statement", "--venue", office, "--from", ledger, *network, "--out", out / "statements")
+    options = (f"--night={night}", "--incomplete", "--out", out / f"night-{night}.zip")
+    event.run("night", "close", "--dir", event.directory / "settlement", *options)
+
+
+def issue_statements(event, out):
+    sources = ("--venue", event.directory / "office", "--from", event.directory / "settlement")
+    event.run("traders", "statement", *sources, "--no-mdns", "--interface", HOST, "--out", out / "statements")
+
+
+def save_issued(out, name):
+    with tarfile.open(EVENTS / f"{name}.tar.gz", "x:gz") as archive:
+        archive.add(out, ".", filter=without_owner)
 
 
 def write_samples(directory):
@@ -46,12 +54,11 @@ def record(scratch, commit=None, stored_event="f3c1a74c-crew"):
     event, out = unpack_event(stored_event, directory), scratch / "issued"
     if commit:
         event.tree = unpack(commit, scratch / "source")
-    issue(event, out)
+    archive_night(event, out)
+    issue_statements(event, out)
     if not commit:
         write_samples(out / "samples")
-    name = f"{commit}-issued" if commit else latest_name()
-    with tarfile.open(EVENTS / f"{name}.tar.gz", "x:gz") as archive:
-        archive.add(out, ".", filter=without_owner)
+    save_issued(out, f"{commit}-issued" if commit else latest_name())
 
 
 if __name__ == "__main__":

@@ -25,6 +25,7 @@ ADD_A_VERSION = (
 RECORD = "Record it with `python -m tests.ondisk.make_issued_files`"
 UNVERSIONED_ARCHIVES = {
     "73e99c44-disputed": 1,
+    "73e99c44-inferred": 1,
     "f832ccff-finished": 2,
     "e6bce949-adjusted": 3,
     "632745f3-team": 3,
