@@ -13,7 +13,7 @@ from pathlib import Path
 from gateway.office.backup_status import overdue_reason
 from gateway.office.bank_debits import debit_warnings
 from gateway.settlement.journal.entries import EventJournal
-from gateway.settlement.journal.text import FINISHED, journal_verdict, risk_sentences
+from gateway.settlement.journal.text import FINISHED, journal_caveats, journal_verdict
 from mesh.messages import sentences
 from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.runs import Run
@@ -126,7 +126,7 @@ class ClosingState:
             return journal_verdict(self.journal)
         title = night_title(night.night, is_corrections=night.is_corrections)
         archive = f"Still to do: archive {title}. The books are settled, but no archive is known to have all of them."
-        return sentences(archive, *risk_sentences(self.journal))
+        return sentences(archive, *journal_caveats(self.journal))
 
     def _progress_of_nights(self) -> str:
         event = "The event has not ended." if self.last_night is None else "The event has ended."

@@ -10,6 +10,7 @@ from typing import Final
 
 from gateway.office.sales_reader import cached_journal
 from gateway.settlement.journal.entries import EventJournal
+from gateway.settlement.journal.lost_devices import has_lost_till
 from mesh.core.kinds import Kind
 from mesh.limits import TOTAL_MINOR_MAX
 from mesh.office.manager import append_entries, as_manager, manager_holdings
@@ -55,9 +56,13 @@ class TotalsPreview:
             yield f"This posts a surplus of {amount}. Did you subtract the floats, and leave out traders' money?"
         elif surplus_minor < 0:
             yield f"This posts a loss of {amount}. Did you include the safe, and every drawer and card terminal?"
+        elif has_lost_till(self.journal.lost_devices):
+            yield "No recorded money is missing. A lost till may have taken more, so did you include its drawer?"
         else:
             yield "No money is missing."
-        if surplus_minor and self.journal.lost_devices:
+        if surplus_minor > 0 and has_lost_till(self.journal.lost_devices):
+            yield "It may be owed to guests, for top-ups that a lost till never synced. Summary will list it as a risk."
+        elif surplus_minor and self.journal.lost_devices:
             yield "A lost device can explain it, by payments that never synced or by a replaced wristband."
         if self.journal.has_unsigned_outcomes or self.journal.summary.finality.is_provisional:
             yield "The difference may change, because items are open or entries have not synced."

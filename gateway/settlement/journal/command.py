@@ -80,7 +80,12 @@ def _journal_fields(journal: EventJournal) -> dict[str, object]:
         "needs_totals": journal.totals.is_needed,
         "unanswered_claims": journal.unanswered_claims,
         "lost_devices": [
-            {"device": device.name, "serial": str(device.serial), "since_ms": since_ms}
+            {
+                "device": device.name,
+                "serial": str(device.serial),
+                "since_ms": since_ms,
+                "unknown_amounts": [kind for kind, devices in journal.unknown_amounts.items() if device in devices],
+            }
             for device, since_ms in journal.lost_devices
         ],
         **journal.summary.finality.fields(),

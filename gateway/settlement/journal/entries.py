@@ -13,7 +13,15 @@ from functools import partial
 from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsReport, local_date
 from gateway.settlement.journal.accounts import Account, parent_of
 from gateway.settlement.journal.draft import Heading, JournalDraft, JournalEntry, due_to, is_item, sum_balances
-from gateway.settlement.journal.totals import TotalsCheck, cash_and_card, post_totals, sum_kept_payments
+from gateway.settlement.journal.lost_devices import UnknownAmounts, find_surpluses, find_unknown_amounts
+from gateway.settlement.journal.totals import (
+    TotalsCheck,
+    cash_and_card,
+    has_money_outside_drawers,
+    is_all_cash_counted,
+    post_totals,
+    sum_kept_payments,
+)
 from gateway.settlement.journal.traders import TraderEntries
 from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.summary import ClosingSummary, is_plain_load, replica_summary
@@ -57,6 +65,7 @@ class EventJournal:
     """The ticket credit that imports have cancelled. Only the shop knows whether it has been refunded."""
     totals: TotalsCheck
     lost_devices: Sequence[LostDevice]
+    unknown_amounts: UnknownAmounts
     open_items: Sequence[OpenItem]
     awaits_lost_tills: bool
     """True until the treasurer has recorded what traders' lost tills took."""
@@ -112,7 +121,8 @@ def build_journal(
         withdrawn_minor=sum(imported.withdrawn_minor for imported in holdings.views.tickets.imported()),
         totals=totals,
         lost_devices=lost,
-        open_items=find_open_items(holdings, reporter.undecided),
+        unknown_amounts=find_unknown_amounts(lost, sellers),
+        open_items=find_open_items(holdings, reporter.undecided, find_surpluses(totals, lost, lost_tills.values())),
         awaits_lost_tills=any(till.credits.awaits_takings for till in lost_tills.values()),
         unsold_returns_minor=0 if summary.finality.is_provisional else unsold_returns_minor(holdings.views),
         spent_expired_minor=sum(spent_expired_minor(holdings.views.cards.account(card)) for card in overdrawn),
@@ -161,16 +171,17 @@ class _Builder:
     def post_cash_received(self, recorded: CashAndCard, *, has_lost_device: bool) -> TotalsCheck:
         """Post the treasurer's totals, or until there are any, the drawers' counts. This must come last."""
         shifts = list(filter(self._is_organisers, self._money.shifts))
-        unverified_minor = sum_balances(self._draft.entries())[Account.UNVERIFIED]
-        is_all_counted = unverified_minor == sum(shift.late_minor for shift in shifts)
-        is_even = all(shift.drawer.difference_minor == 0 for shift in shifts)
+        kept = sum_kept_payments(self._holdings, self._sellers)
+        has_unseen_money = (
+            has_lost_device or kept.has_card_payment or has_money_outside_drawers(self._takings, self._sellers)
+        )
         check = TotalsCheck(
             stated=self._views.takings.latest(),
             recorded=recorded,
             expected=cash_and_card(self._draft),
-            unverified_minor=unverified_minor,
-            kept=sum_kept_payments(self._holdings, self._sellers),
-            is_proven_by_counts=is_all_counted and is_even and not has_lost_device,
+            unverified_minor=sum_balances(self._draft.entries())[Account.UNVERIFIED],
+            kept=kept,
+            is_proven_by_counts=not has_unseen_money and is_all_cash_counted(self._draft, shifts),
         )
         if check.stated is None:
             for shift in shifts:

@@ -16,6 +16,7 @@ from gateway.settlement.journal.accounts import (
     unused_subaccounts,
 )
 from gateway.settlement.journal.entries import EventJournal
+from gateway.settlement.journal.lost_devices import UNSYNCED_LABELS
 from gateway.settlement.reports.sellers import rate_cell, seller_label
 from gateway.settlement.reports.summary_text import information_rows, open_problem
 from mesh.core.text import format_list
@@ -114,7 +115,9 @@ def journal_verdict(journal: EventJournal) -> str:
         return problem
     if remaining := _remaining_steps(journal):
         return advise("Still to do: ", join("; ", remaining), ".")
-    verdict = f"{FINISHED}: no guest, trader or shop is owed anything."
+    caveats = list(journal_caveats(journal))
+    owed = "is known to be owed" if caveats else "is owed"
+    verdict = f"{FINISHED}: no guest, trader or shop {owed} anything."
     if journal.withdrawn_minor:
         amount = summary.currency.format(journal.withdrawn_minor)
         verdict = (
@@ -123,7 +126,7 @@ def journal_verdict(journal: EventJournal) -> str:
     if summary.expired_minor:
         advice = "Only the office has the claims" if journal.unanswered_claims is None else "Collect any late claims"
         verdict += f" {advice}: a guest may have claimed an expired balance."
-    return " ".join([verdict, *risk_sentences(journal)])
+    return " ".join([verdict, *caveats])
 
 
 def journal_problem(journal: EventJournal) -> str:
@@ -135,10 +138,22 @@ def journal_problem(journal: EventJournal) -> str:
     return open_problem(summary)
 
 
-def risk_sentences(journal: EventJournal) -> Iterator[str]:
-    if risk_minor := sum(journal.risks.values()):
-        risk = journal.summary.currency.format(risk_minor)
-        yield f"What the logs cannot prove may have cost you, or may still cost you, {risk}."
+def journal_caveats(journal: EventJournal) -> Iterator[str]:
+    """Yield the sentences that qualify finished books: the sum of the risks, and what no figure can bound."""
+    currency, risks = journal.summary.currency, journal.risks
+    if risk_minor := sum(risks.values()):
+        # Two risks may be the same money, such as a rejected top-up and the surplus that it left.
+        risk = currency.format(risk_minor)
+        yield f"What the logs cannot prove may have cost you, or may still cost you, up to {risk}."
+    if surplus_minor := risks[Risk.SURPLUS]:
+        yield f"That includes a surplus of {currency.format(surplus_minor)}, which may be owed to guests."
+    if journal.unknown_amounts:
+        places = (
+            f"{UNSYNCED_LABELS[kind]} at {format_list([device.name for device in devices], _NAMES_MAX)}"
+            for kind, devices in journal.unknown_amounts.items()
+        )
+        amount = "A further, unknown amount" if risk_minor else "An unknown amount"
+        yield f"{amount} may be owed for what lost devices never synced: {'; '.join(places)}."
 
 
 def _remaining_steps(journal: EventJournal) -> list[str]:

@@ -4,9 +4,11 @@ An item starts as a warning of the night report. A manager's decision ends the w
 that decision right, the item stays on the list with its *risk*: what the organiser must still pay if it was wrong.
 
 Risks follow from the signed entries alone. The preview folds its entries first and then reads this list, so it states
-exactly what Summary will. Suppose that a stolen till topped up 50.00, and that a finder took 20.00 in cash from a
-blocked wristband. The defaults reject the top-up and do not reimburse the cash. Both guests may be honest, so two items
-remain, and the preview and Summary both name 70.00.
+exactly what Summary will, but for a lost till's surplus, which only the journal can work out.
+
+Suppose that a stolen till topped up 50.00, and that a finder took 20.00 in cash from a blocked wristband. The defaults
+reject the top-up and do not reimburse the cash. Both guests may be honest, so two items remain, and the preview and
+Summary both name 70.00.
 """
 
 from __future__ import annotations
@@ -51,6 +53,7 @@ class Risk(StrEnum):
     ALLOWANCES = "allowances"
     TICKETS = "tickets"
     UNVERIFIED = "unverified"
+    SURPLUS = "surplus"
     CASH_PAYOUTS = "cash_payouts"
     BLOCKS = "blocks"
     REJECTED = "rejected"
@@ -66,6 +69,7 @@ RISK_LABELS: Final = {
     Risk.ALLOWANCES: "Lost tills' top-ups, if crew allowances or replacements",
     Risk.TICKETS: "Credit from unknown tickets, if the shop cancelled them",
     Risk.UNVERIFIED: "Accepted top-ups that no count covers, if nobody paid for them",
+    Risk.SURPLUS: "Surplus, if guests paid it for top-ups that a lost till never synced",
     Risk.CASH_PAYOUTS: "Cash payouts charged to replacements, if a finder took them",
     Risk.BLOCKS: "Spent after a block and not reimbursed, if a finder spent it",
     Risk.REJECTED: "Rejected taps, if real; the result already omits your own sales among them",
@@ -79,7 +83,7 @@ RISK_LABELS: Final = {
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OpenItem:
     wristband: str | None
-    """Its number. None for a trader's sales."""
+    """Its number. None for a trader's sales, and for a surplus."""
     text: str
     warning: Problem | None = None
     """The night report's, until a manager has decided."""
@@ -89,14 +93,18 @@ class OpenItem:
     """The closing's row that decided it, unless it results from all of the wristband's rows."""
 
 
-def find_open_items(holdings: Holdings, warnings: Iterable[Problem]) -> list[OpenItem]:
-    """Return the undecided items, and then the others by their risk. `warnings` come from `find_undecided`."""
+def find_open_items(holdings: Holdings, warnings: Iterable[Problem], surpluses: Iterable[int] = ()) -> list[OpenItem]:
+    """Return the undecided items, and then the others by their risk.
+
+    `warnings` come from `find_undecided`. `surpluses` come from the journal, so the preview lacks them.
+    """
     undecided = [OpenItem(wristband=warning.subject, text=warning.text, warning=warning) for warning in warnings]
     taps = list(find_decided(holdings.views, entry_reader(holdings)))
     decided = [
         *_add_to_warnings(_wristband_risks(holdings), undecided),
         *_tap_risks(holdings, taps),
         *_UnpaidCredits(holdings, taps).find(),
+        *(_decided(Risk.SURPLUS, b"", surplus_minor) for surplus_minor in surpluses),
         *_possibly_voided_refunds(holdings, (posted for _, posted in taps)),
         *_held_balance_risks(holdings),
     ]

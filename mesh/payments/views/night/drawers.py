@@ -41,6 +41,8 @@ class DrawerShift(NamedTuple):
     """Where it was last used."""
     late_minor: int = 0
     """The part of the expected cash that is kept for torn top-ups, or that managers have added to a counted shift."""
+    opening_minor: int = 0
+    """Its last float, or else the previous count."""
 
 
 class _CorrectedShift(NamedTuple):
@@ -59,7 +61,7 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
     name, serial = logs[0].genesis.certificate.name, str(logs[0].genesis.certificate.serial)
     expected_minor, used_in, is_whole, bar = 0, set[int](), True, ""
     kept = list(kept_cash(holdings.views, logs[0].genesis.certificate.serial))
-    kept_minor = kept_before_float_minor = 0
+    kept_minor = kept_before_float_minor = opening_minor = 0
     for log in logs:
         is_whole = is_whole and _has_earlier_logs(holdings, log)
         stated = holdings.views.venue.bars().stated(log.genesis)
@@ -82,13 +84,15 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
                 drawer = Drawer(name, serial, expected_minor, z, found_minor, difference_minor)
                 is_unused = not used_in and not drawer.difference_minor
                 if not (is_unused and rules_of(holdings.views.money_rules()).omits_unused_drawers):
-                    yield DrawerShift(drawer, used_in or nights, bar, kept_before_float_minor + kept_minor)
+                    late_minor = kept_before_float_minor + kept_minor
+                    yield DrawerShift(drawer, used_in or nights, bar, late_minor, opening_minor)
             # A float replaces the expected cash, but the books must still know of what was kept or committed before it.
             kept_before_float_minor = 0 if z else kept_before_float_minor + kept_minor
             expected_minor, kept_minor, used_in = found_minor, 0, set() if z else used_in | nights
+            opening_minor = found_minor
     if used_in:
         drawer = Drawer(name, serial, expected_minor, None, None, None)
-        yield DrawerShift(drawer, used_in, bar, kept_before_float_minor + kept_minor)
+        yield DrawerShift(drawer, used_in, bar, kept_before_float_minor + kept_minor, opening_minor)
 
 
 def _with_kept_cash(log: MoneyLog, kept: Iterable[CashChange]) -> list[tuple[Run, int]]:
@@ -160,9 +164,9 @@ def adjust_drawers(
         if (at := open_at.setdefault(serial := str(body.serial), len(adjusted))) == len(adjusted):
             counts = [one.drawer.counted_minor or 0 for one in shifts if one.drawer.serial == serial]
             adjusted.append(DrawerShift(Drawer(part.device.name, serial, [0, *counts][-1], None, None, None), set()))
-        drawer, used_in, bar, late_minor = adjusted[at]
-        drawer = replace(drawer, expected_minor=drawer.expected_minor + body.top_ups_minor)
-        adjusted[at] = DrawerShift(drawer, used_in | {night}, bar or body.bar, late_minor)
+        shift = adjusted[at]
+        drawer = replace(shift.drawer, expected_minor=shift.drawer.expected_minor + body.top_ups_minor)
+        adjusted[at] = shift._replace(drawer=drawer, nights=shift.nights | {night}, bar=shift.bar or body.bar)
     return adjusted
 
 
@@ -170,13 +174,14 @@ def _correct_counts(
     shifts: Sequence[DrawerShift], correction: ManagerAdjustment, night: int
 ) -> Iterator[_CorrectedShift]:
     """Yield each of the till's counted shifts so far, as it would be with the correction."""
-    for age, (drawer, used_in, bar, late_minor) in enumerate(reversed(shifts), 1):
+    for age, shift in enumerate(reversed(shifts), 1):
+        drawer, used_in = shift.drawer, shift.nights
         if drawer.serial == str(correction.serial) and drawer.difference_minor is not None and min(used_in) <= night:
             expected_minor = drawer.expected_minor + correction.top_ups_minor
             difference_minor = drawer.difference_minor - correction.top_ups_minor
             corrected = replace(drawer, expected_minor=expected_minor, difference_minor=difference_minor)
-            shift = DrawerShift(corrected, used_in, bar, late_minor + correction.top_ups_minor)
-            yield _CorrectedShift(abs(difference_minor) - abs(drawer.difference_minor), age, shift)
+            adjusted = shift._replace(drawer=corrected, late_minor=shift.late_minor + correction.top_ups_minor)
+            yield _CorrectedShift(abs(difference_minor) - abs(drawer.difference_minor), age, adjusted)
 
 
 def _has_earlier_logs(holdings: Holdings, log: MoneyLog) -> bool:

@@ -1,0 +1,72 @@
+"""What guests and traders may lack because of entries that never synced (spec/journal.md, "Lost devices"). No I/O.
+
+Suppose that a guest tops up 50.00 at an offline till, which then dies, and that she taps nowhere else. No log shows
+her top-up, but its cash makes a surplus of 50.00 in the totals. That stays in its account, and is named as a risk.
+
+A surplus is only a lower bound. If 30.00 is missing from any drawer, the surplus is 20.00, and if the lost till's
+drawer is gone too, there is none. Refunds and wristband sales move no cash at all. So the verdict also says which
+amounts are unknown, and at which devices.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import StrEnum
+from typing import Final, TypeAlias
+
+from gateway.settlement.journal.totals import TotalsCheck
+from gateway.settlement.reports.sellers import Sellers
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Role
+from mesh.office.traders.lost_tills import LostTill
+from mesh.payments.entries.trader import ORGANISER
+from mesh.payments.views.night.lost_devices import LostDevice
+
+
+class Unsynced(StrEnum):
+    TOP_UPS = "top_ups"
+    """Also the balances that a till moved to replacement wristbands."""
+    REFUNDS = "refunds"
+    """Also voids and returned deposits."""
+    SALES = "sales"
+
+
+UNSYNCED_LABELS: Final = {
+    Unsynced.TOP_UPS: "guests' top-ups",
+    Unsynced.REFUNDS: "guests' refunds",
+    Unsynced.SALES: "traders' sales",
+}
+
+
+UnknownAmounts: TypeAlias = Mapping[Unsynced, Sequence[DeviceCertificate]]
+
+
+def has_lost_till(lost: Iterable[LostDevice]) -> bool:
+    return any(Role.TILL in device.roles for device, _ in lost)
+
+
+def find_surpluses(totals: TotalsCheck, lost: Iterable[LostDevice], traders_tills: Iterable[LostTill]) -> Iterator[int]:
+    """Yield the money that arrived beyond what the logs and wristbands show, if guests may have paid it for top-ups."""
+    if totals.stated is not None and has_lost_till(lost):
+        yield max(0, totals.surplus_minor(totals.stated.received))
+    for till in traders_tills:
+        # What it took for rejected credits is among the risks already.
+        yield max(0, (till.credits.taken_minor or 0) - till.credits.total_minor)
+
+
+def find_unknown_amounts(lost: Iterable[LostDevice], sellers: Sellers) -> UnknownAmounts:
+    """Return the lost devices that could have recorded each kind of amount in favour of a guest or a trader."""
+    devices = [device for device, _ in lost]
+    by_kind = {
+        Unsynced.TOP_UPS: [device for device in devices if Role.TILL in device.roles],
+        Unsynced.REFUNDS: devices,
+        Unsynced.SALES: [device for device in devices if _may_be_traders(device, sellers)],
+    }
+    return {kind: found for kind, found in by_kind.items() if found}
+
+
+def _may_be_traders(device: DeviceCertificate, sellers: Sellers) -> bool:
+    """An offline register may have stayed at any bar that it was ever sent to, or at none."""
+    bars = ("", *sellers.book.bars.history(device.name))
+    nights = range(1, sellers.last_night + 1)
+    return any(sellers.holder(device.serial, night, bar) != ORGANISER for night in nights for bar in bars)
