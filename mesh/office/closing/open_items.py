@@ -59,6 +59,7 @@ class Risk(StrEnum):
     REJECTED = "rejected"
     GUESSED = "guessed"
     CORRECTIONS = "corrections"
+    BALANCE_SYNCS = "balance_syncs"
     RESERVATIONS = "reservations"
     REFUNDS = "refunds"
 
@@ -73,8 +74,9 @@ RISK_LABELS: Final = {
     Risk.CASH_PAYOUTS: "Cash payouts charged to replacements, if a finder took them",
     Risk.BLOCKS: "Spent after a block and not reimbursed, if a finder spent it",
     Risk.REJECTED: "Rejected taps, if real; the result already omits your own sales among them",
-    Risk.GUESSED: "Sales, refunds and payouts whose seller is a guess",
+    Risk.GUESSED: "Sales, refunds and payouts whose seller or kind is a guess",
     Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",
+    Risk.BALANCE_SYNCS: "Lost tills' credits that look like balance syncs, if they were top-ups or refunds",
     Risk.RESERVATIONS: "Released reservations, if a lost device used them",
     Risk.REFUNDS: "Refunded purchases, if a lost till also voided them",
 }
@@ -156,6 +158,8 @@ def _tap_risks(holdings: Holdings, decided: Iterable[tuple[UnpostedTaps, Manager
     book = TraderBook.of(views)
     for taps, posted in decided:
         yield _adjusted(Risk.REJECTED, posted, taps.rejected_minor(posted))
+        if posted.wristband_minor != taps.draft.wristband_minor + taps.balance_sync_minor:  # Or else it was credited.
+            yield _adjusted(Risk.BALANCE_SYNCS, posted, taps.balance_sync_minor)
         if taps.is_party_guessed or has_changed_hands(views, book, taps):
             payouts_minor = max(0, -posted.top_ups_minor)  # These may have been sales.
             yield _adjusted(Risk.GUESSED, posted, abs(posted.sales_minor) + payouts_minor)

@@ -92,13 +92,14 @@ class TapSearch:
         # A manager's credits for lost top-ups explain the gaps' top-ups, oldest first, until they are used up.
         credited_minor = _credited_top_ups_minor(account)
         gaps = search_history(cards, card, self._witnesses(card))
-        for gap in _drop_aborts_and_balance_syncs(gaps, _chip_shortfall_minor(account)):
+        for gap, balance_sync_minor in _drop_aborts_and_balance_syncs(gaps, _chip_shortfall_minor(account)):
             if gap.is_untrusted:
                 continue  # It has an entry, from which it is drafted below.
             is_revised = with_posted and gap.record.hash in posted
             if gap.is_filled and not is_revised:
                 continue
-            for found in self._drafter.draft_gap(gap, credited_minor):
+            first, *others = self._drafter.draft_gap(gap, credited_minor)
+            for found in (replace(first, balance_sync_minor=balance_sync_minor), *others):
                 credited_minor -= max(0, found.draft.top_ups_minor)
                 yield replace(found, draft=superseding(account, found.draft))
         for txn in self._in_suspense(account):
@@ -235,11 +236,14 @@ def _chip_shortfall_minor(account: WristbandAccount) -> int:
     return sum(direct_amounts(account)) - synced_minor
 
 
-def _drop_aborts_and_balance_syncs(gaps: Iterable[HistoryGap], shortfall_minor: int) -> Iterator[HistoryGap]:
+def _drop_aborts_and_balance_syncs(
+    gaps: Iterable[HistoryGap], shortfall_minor: int
+) -> Iterator[tuple[HistoryGap, int]]:
     """Yield the gaps without the writes that moved no money: cancelled taps, and credits that look like balance syncs.
 
     A balance sync raises the chip to its account, so posting it as a top-up would credit the guest twice
     (spec/adjustments.md, "What the office drafts"). `shortfall_minor` is what the chip lacked before these gaps.
+    Each gap comes with the credit that was taken out of it.
 
     For example, a manager has added 5.00 to the account, and a sale of 3.00 was cancelled after it had reached the
     chip. A till's credit of 8.00 in a later gap is then taken out of that gap, and a manager must decide about the
@@ -256,9 +260,9 @@ def _drop_aborts_and_balance_syncs(gaps: Iterable[HistoryGap], shortfall_minor: 
         on_copies_minor = cancelled_debits_by_seq[gap.extent.last_seq]
         if _may_sync_balance(gap, shortfall_minor - on_copies_minor):
             shortfall_minor = 0
-            yield _without_credit(gap)
+            yield _without_credit(gap), gap.amounts.credited_minor or 0
         else:
-            yield gap
+            yield gap, 0
 
 
 def _may_sync_balance(gap: HistoryGap, shortfall_minor: int) -> bool:

@@ -52,6 +52,8 @@ class UnpostedTaps:
     """For a gap, the earliest night, if it was made after its device had closed."""
     suspects: frozenset[int] = frozenset()
     """The serials of the devices whose keys could have forged these taps, if they were stolen."""
+    balance_sync_minor: int = 0
+    """A credit that the draft leaves out, because it looks like a balance sync."""
 
     @property
     def nights(self) -> range:
