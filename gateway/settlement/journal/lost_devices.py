@@ -28,13 +28,14 @@ class Unsynced(StrEnum):
     """Also the balances that a till moved to replacement wristbands."""
     REFUNDS = "refunds"
     """Also voids and returned deposits."""
-    SALES = "sales"
+    TAKINGS = "takings"
+    """A trader's sales, and the cash that it paid out to guests."""
 
 
 UNSYNCED_LABELS: Final = {
     Unsynced.TOP_UPS: "guests' top-ups",
     Unsynced.REFUNDS: "guests' refunds",
-    Unsynced.SALES: "traders' sales",
+    Unsynced.TAKINGS: "traders' takings",
 }
 
 
@@ -60,7 +61,7 @@ def find_unknown_amounts(lost: Iterable[LostDevice], sellers: Sellers) -> Unknow
     by_kind = {
         Unsynced.TOP_UPS: [device for device in devices if Role.TILL in device.roles],
         Unsynced.REFUNDS: devices,
-        Unsynced.SALES: [device for device in devices if _may_be_traders(device, sellers)],
+        Unsynced.TAKINGS: [device for device in devices if _may_be_traders(device, sellers)],
     }
     return {kind: found for kind, found in by_kind.items() if found}
 

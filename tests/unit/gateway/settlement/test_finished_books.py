@@ -207,4 +207,4 @@ def test_surplus_of_a_traders_lost_till_is_a_risk(event):
     event.run("taken", "Bar A", "70")
     journal = event.journal()
     assert (journal.balances()[Account.DRAWERS], journal.risks[Risk.SURPLUS]) == (-50_00, 50_00)
-    assert journal.unknown_amounts["sales"] == [dead.device.certificate]
+    assert journal.unknown_amounts["takings"] == [dead.device.certificate]
