@@ -97,8 +97,10 @@ class Deal:
     """What a bank card paid for goods and cups."""
     is_by_card: bool = False
     """True if its money went through the card terminal, whatever the screen said."""
+    is_declined: bool = False
+    """True if the terminal declined the card, although staff confirmed the payment."""
     shortage: int = 0
-    """What the drawer lacks because of it. Whoever runs the register bears that."""
+    """What the drawer or the terminal lacks because of it. Whoever runs the register bears that."""
     deposit: int = 0
     """The part of `cents` that is for cups, which belong to the organiser and not to the trader."""
     is_cancelled: bool = False
@@ -128,6 +130,8 @@ class Deal:
 
     @property
     def taken_by_card(self) -> int:
+        if self.is_declined:
+            return 0
         return self.cents if self.is_by_card else self.card
 
     @property
@@ -328,6 +332,8 @@ class Truth:
         self.passers_by = Guest("Passers-by")
         """Has the payments in cash and by voucher, which concern only the traders."""
         self.promised_to_traders, self.paid_to_traders = Counter[str](), Counter[str]()
+        self.shortages_taken_over = Counter[str]()
+        """By trader, what its lost tills lacked, and the organiser has agreed to bear by recording their counts."""
         self.from_safe = Counter[str]()
         """By device, the cash that its drawer got from the safe, less what went back."""
         self.moves = defaultdict[str, list[tuple[int, str]]](list)

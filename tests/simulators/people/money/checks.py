@@ -37,6 +37,7 @@ from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.excuses import Excuse, Margin
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import Tolerance
+from tests.simulators.people.money.verdict import Lacking
 from tests.simulators.people.truth import SELLERS, Bounds, Deal, Flow, Guest, Wristband, euros, total
 from tests.simulators.people.venue import PER_TAP_CAP, Layout
 
@@ -179,7 +180,8 @@ def _check_totals(festival: Festival) -> None:
 # -- At the end --------------------------------------------------------------------------------------------------------
 
 
-def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[Contents]) -> None:
+def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[Contents]) -> Lacking:
+    lacking = Lacking()
     venue, books = festival.venue, shop.ticket_books(festival)
     summary, losses = closing_summary(venue.ledger), venue.ledger.reports.losses()
     reimbursements = venue.ledger.reports.borne_by_venue(limit=1000)
@@ -204,7 +206,7 @@ def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[C
         lost = sum(one.amount_minor for one in losses if one.card in cards and one.reason not in TOP_UP_REASONS)
         lost += guest.borne_for_tills + sum(one.amount_minor for one in reimbursements if one.card in cards)
         left = tolerance.unexpired(guest) + crew.unspent(festival, guest)
-        _check_guest(festival, tolerance, guest, books, expired + left, lost)
+        lacking.guests[guest] = _check_guest(festival, tolerance, guest, books, expired + left, lost)
         charged = (one.venue_cost_minor for one in adjusted if one.reason is Reason.DUPLICATE_CREDIT)
         _check_loss(festival, tolerance, guest)
         _check_paid_once(festival, tolerance, guest, forgiven=guest.borne_for_tills + sum(charged))
@@ -214,11 +216,12 @@ def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[C
     message = f"the summary has {stated} expired, lost and not loaded, and its items add up to {items}"
     festival.require(stated == items, Assertion.DIFFERENCE_NAMED, message)
     for statement in statements:
-        _check_trader(festival, tolerance, statement)
+        lacking.traders[statement.trader] = _check_trader(festival, tolerance, statement)
     _check_drawers(festival)
     _check_bars(festival)
     for message in festival.bank.irregularities({guest.name for guest in festival.truth.guests}):
         festival.require(False, Assertion.FILES_RIGHT, message)
+    return lacking
 
 
 def _expired(festival: Festival, wristbands: Iterable[Wristband]) -> int:
@@ -240,8 +243,11 @@ def _expect_finders_to_be_noticed(festival: Festival) -> None:
 
 def _check_guest(
     festival: Festival, tolerance: Tolerance, guest: Guest, books: TicketBooks, expired: int, lost: int
-) -> None:
-    """The venue has kept or lost exactly what the summary says, and has kept nothing that the guest should have."""
+) -> int:
+    """The venue has kept or lost exactly what the summary says, and has kept nothing that the guest should have.
+
+    Return what the guest lacks through lost devices.
+    """
     doubt = tolerance.for_guest(guest)
     unloaded = shop.listed_minor(books, guest, Fate.NEVER_LOADED, is_safe=False) - guest.recovered
     kept, named = total(guest.deals), f"{euros(expired)} expired, {euros(unloaded)} not loaded and {euros(lost)} lost"
@@ -262,6 +268,9 @@ def _check_guest(
     owed = guest.owed - crew.unspent(festival, guest)  # An allowance is never paid out.
     message = f"{guest.name} is still owed {euros(owed)}, with {named}"
     festival.require_at_most(owed, excused, Assertion.GUEST_WHOLE, guest.name, message)
+    # Money that the venue kept and that the summary omits counts even if a theft could excuse as much.
+    omitted = (doubt + forged).without_lost_devices.low - difference
+    return max(0, owed - excused.without_lost_devices.high, min(owed, omitted))
 
 
 def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest) -> None:
@@ -322,7 +331,8 @@ def _due(guest: Guest, transfer: Deal, forgiven: int) -> tuple[int, int]:
     return due + min(loaded, guest.imported + unnoticed) + unnoticed, min(forgiven, spent)
 
 
-def _check_trader(festival: Festival, tolerance: Tolerance, statement: Contents) -> None:
+def _check_trader(festival: Festival, tolerance: Tolerance, statement: Contents) -> int:
+    """Return what the trader lacks through lost devices."""
     truth = festival.truth
     trader = statement.trader
     left_out = tolerance.returns_after_cutoff(truth.deals_of(trader))
@@ -338,6 +348,7 @@ def _check_trader(festival: Festival, tolerance: Tolerance, statement: Contents)
     message = f"{trader} is due {euros(due)}, and its statement has {euros(stated)}"
     festival.require_within(due - stated, doubt, Assertion.TRADER_PAID, trader, message)
     festival.require(not statement.is_provisional, Assertion.BOOKS_CLOSED, f"{trader} is provisional")
+    return max(0, due - stated - doubt.without_lost_devices.high)
 
 
 def _due_to_trader(festival: Festival, trader: str, deals: list[Deal]) -> int:
@@ -345,6 +356,7 @@ def _due_to_trader(festival: Festival, trader: str, deals: list[Deal]) -> int:
     truth = festival.truth
     sold = sum(deal.cash + deal.card + deal.deposit - deal.cents for deal in deals if deal.flow is Flow.GOODS)
     due = truth.promised_to_traders[trader] - truth.paid_to_traders[trader] - total(deals)
+    due += truth.shortages_taken_over[trader]
     return due + sum(deal.deposit for deal in deals) - sold * festival.venue.layout.commission // 100
 
 

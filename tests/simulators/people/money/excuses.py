@@ -14,7 +14,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, IntEnum, auto
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from tests.simulators.people.truth import Bounds, Deal, margin
 
@@ -67,6 +67,21 @@ class Excuse(Enum):
         return self.within(Bounds(-cents, cents))
 
 
+THROUGH_LOST_DEVICES: Final = frozenset(
+    {
+        Excuse.UNPROVEN_TAP,
+        Excuse.HIDDEN_VOID,
+        Excuse.CASHLESS_CREDIT,
+        Excuse.LOST_REPLACEMENT,
+        Excuse.UNKNOWN_SELLER,
+        Excuse.UNKNOWN_DEPOSIT,
+        Excuse.HIDDEN_IN_CREDIT,
+        Excuse.RETURN_AFTER_CUTOFF,
+        Excuse.COMMISSION_IN_DOUBT,
+    }
+)
+"""These excuse an amount, but no silence about it (:mod:`tests.simulators.people.money.verdict`)."""
+
 Doubted: TypeAlias = Mapping[Deal, Excuse]
 """Deals that the books may miscount, each with the reason."""
 
@@ -90,6 +105,10 @@ class Margin:
     @property
     def bounds(self) -> Bounds:
         return sum((bounds for _, bounds in self.parts), Bounds())
+
+    @property
+    def without_lost_devices(self) -> Bounds:
+        return sum((bounds for excuse, bounds in self.parts if excuse not in THROUGH_LOST_DEVICES), Bounds())
 
     def __add__(self, other: Margin) -> Margin:
         return Margin(self.parts + other.parts)

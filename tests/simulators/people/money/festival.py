@@ -67,6 +67,7 @@ class Assertion(IntEnum):
     UPDATES_AGREE = auto()
     SALES_TRUE = auto()
     PREVIEW_TRUE = auto()
+    VERDICT_TRUE = auto()
 
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")

@@ -53,7 +53,8 @@ def check_journal(
     own = truth.deals_of("")
     expect([Account.CASH], sum(deal.taken_in_cash for deal in own))
     expect([Account.CARDS], sum(deal.taken_by_card for deal in own))
-    expect([Account.DRAWERS], sum(deal.shortage for deal in own), tolerance.for_drawers())
+    shortage = sum(deal.shortage for deal in own) + truth.shortages_taken_over.total()
+    expect([Account.DRAWERS], shortage, tolerance.for_drawers())
     expect([Account.COMMISSION], -sum(statement.amounts.commission for statement in statements))
     expect([Account.VOUCHERS], -total(truth.passers_by.deals), doubted)
     # The closing imports no list after it has refunded the unused credit.

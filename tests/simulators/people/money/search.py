@@ -22,6 +22,8 @@ from tests.simulators.people.money import (  # noqa: F401  # Some only register 
     frauds,
     journal,
     sales,
+    terminals,
+    verdict,
 )
 from tests.simulators.people.money.festival import Festival
 from tests.simulators.people.money.refunds import settle_refunds
@@ -34,6 +36,8 @@ from tests.simulators.people.money.table import (
     CREW_REMAINDERS,
     CREW_VOIDS,
     CREW_WORDS,
+    DECLINED,
+    DECLINED_REMAINDERS,
     DURING,
     HURRIED,
     HURRIED_AFTER,
@@ -114,12 +118,19 @@ def draw_history(seed: int, themes: Sequence[str] = (), *, is_hurried: bool = Fa
     if rng.random() < 0.4:
         after = (rng.choice(endings) if rng.random() < 0.75 else episode() for _ in range(rng.randint(1, 2)))
         steps += (step for one in ("end_event claim Bob.claim", *after) for step in draw(one))
+    for declined in _declined_episodes(rng, seed):
+        position = rng.randint(0, len(steps))
+        steps[position:position] = draw(declined)
     if "end_event" in rare:
         steps += draw(rare)
     elif opening := list(draw(rare)):
         # The other guest takes over, because further top-ups and losses would hide the episode's effect.
         steps = [*opening, *(replace(step, guest=1 - opening[0].guest) for step in steps)]
     return History(tuple(steps), layout, is_hurried)
+
+
+def _declined_episodes(rng: random.Random, seed: int) -> list[str]:
+    return rng.sample(DECLINED, 2) if seed % RARE_PERIOD in DECLINED_REMAINDERS else []
 
 
 def _crew_episodes(rng: random.Random) -> Iterator[str]:
@@ -171,8 +182,9 @@ def play(festival: Festival, history: History) -> Outcome:
         settle_refunds(festival)
         statements = closing.trader_statements(festival)
         books = read_journal(festival.office, festival.claims)
-        tolerance = NamedTolerance(festival, books) if history.is_hurried else Tolerance(festival)
-        checks.check_books(festival, tolerance, statements)
+        tolerance = NamedTolerance(festival, books) if history.is_hurried else Tolerance(festival, books)
+        lacking = checks.check_books(festival, tolerance, statements)
+        verdict.check_verdict(festival, tolerance, books, lacking)
         crew.check_allowances(festival)
         frauds.check_rewards(festival, tolerance)
         journal.check_journal(festival, tolerance, books, statements)

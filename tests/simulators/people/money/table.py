@@ -185,6 +185,7 @@ RARE: Final = {
     44: "top_up@A pay_out@A copy top_up@A=30#0!ac thief.buy@A#0 copy refund@A=50!ac thief.buy@A#0 buy@A=5",
     52: "enter_float@A top_up@A=20#4!bc count_drawer@A next_night top_up@B=20",
     53: "enter_float@A top_up@A answer_falsely@A count_drawer@A",
+    54: "place_register@A#3 enter_float@A confirm_declined_top_up@A confirm_declined_sale@A count_drawer@A",
     75: "top_up@A lose_wristband report_loss claim_as_finder hand_in buy",
     76: "top_up@A lose_wristband claim_as_finder report_loss try_every_way@A ask_at_till@B buy",
     77: "top_up@A partition@B lose_wristband report_loss thief.buy@B connect_all claim_as_finder report_loss",
@@ -242,6 +243,18 @@ CREW_LOSSES: Final = (
 )
 CREW_LOSS_REMAINDERS: Final = range(69, 74)
 """The seeds that add a void and a lost device to the crew's episodes."""
+
+DECLINED: Final = (
+    "confirm_declined_top_up buy",
+    "confirm_declined_top_up pay_out",
+    "confirm_declined_top_up@A void_top_up@A",
+    "confirm_declined_sale",
+    "partition@A confirm_declined_top_up@A lose@A buy",
+    "confirm_declined_top_up@B partition@A top_up@A lose@A",
+)
+"""Card payments that staff confirm, although the terminal has declined them."""
+DECLINED_REMAINDERS: Final = range(37, 43)
+"""The seeds that add two of those, at any time."""
 
 MIXED: Final = (
     CREW,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.entries import EventJournal
@@ -20,11 +20,23 @@ from tests.simulators.people.venue import CUP_DEPOSIT
 class Tolerance:
     """What even the informed manager cannot get right."""
 
-    def __init__(self, festival: Festival) -> None:
+    def __init__(self, festival: Festival, journal: EventJournal) -> None:
         self._festival = festival
         self._cap = festival.venue.layout.copy_cap
         self._truth = festival.truth
         self._office = festival.venue.office.name
+        self._like_balance_syncs = set(self._named_as_balance_syncs(journal))
+
+    def _named_as_balance_syncs(self, journal: EventJournal) -> Iterator[Deal]:
+        """Yield the lost credits that a wristband cannot tell from a balance sync, as far as Summary names them."""
+        for guest, band in self._festival.wristbands():
+            named = named_risk(self._festival, journal, band, Risk.BALANCE_SYNCS)
+            taps = (deal for deal in guest.deals if deal.wristband is band and deal.states)
+            lost = (deal for deal in taps if not self._truth.knowledge.knows(self._office, deal.moment))
+            for deal in sorted(lost, key=lambda deal: -deal.cents):
+                if 0 < deal.cents <= named:
+                    named -= deal.cents
+                    yield deal
 
     def unproven(self, deals: Iterable[Deal]) -> Doubted:
         """Return the deals of which the books may count any part."""
@@ -32,6 +44,7 @@ class Tolerance:
         refunds = self._refunds_in_doubt()
         return {
             **dict.fromkeys(self._festival.unprovable(deals), Excuse.UNPROVEN_TAP),
+            **{deal: Excuse.UNPROVEN_TAP for deal in deals if deal in self._like_balance_syncs},
             **{deal: Excuse.HIDDEN_VOID for deal in deals if deal in refunds},
         }
 
@@ -160,7 +173,7 @@ class NamedTolerance(Tolerance):
     """For the hurried manager: only amounts that Summary names, and what the lost devices that it names really did."""
 
     def __init__(self, festival: Festival, journal: EventJournal) -> None:
-        super().__init__(festival)
+        super().__init__(festival, journal)
         named = {lost.device.serial for lost in journal.lost_devices}
         self._places = {device.name for device in festival.missing if device.certificate.serial in named}
         real = (deal for deal in self._truth.deals() if deal.place in self._places and deal.flow is not Flow.FORGERY)
@@ -335,6 +348,11 @@ class NamedTolerance(Tolerance):
 
     def _is_missing(self, deal: Deal) -> bool:
         return deal in self._lost and super()._is_missing(deal)
+
+
+def named_risk(festival: Festival, journal: EventJournal, band: Wristband, risk: Risk) -> int:
+    items = (item for item in journal.open_items if item.wristband == festival.number(band))
+    return sum(item.risk_minor for item in items if item.risk is risk)
 
 
 def _any_of(amounts: list[int]) -> Bounds:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind
 from mesh.office.traders.accounts import Accounts
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.lost_tills import LostTill, divide_count, find_lost_tills, group_by_drawer
+from mesh.office.traders.statement import BarNight
 from mesh.payments.entries.takings import CashAndCard, TillNight
-from tests.simulators.people.money.festival import Festival
+from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.truth import Flow, euros
 
 
@@ -43,19 +46,29 @@ def _enter_lost_tills(festival: Festival) -> None:
         amounts = [till.credits.reconstructed_minor for till in nights]
         if festival.is_hurried:
             (account,) = Accounts(BarNightReader(festival.office, str), book, {nights[0].trader}).traders
-            amounts = divide_count(nights, account.bars, _count(festival, nights[0])).taken_minor
+            amounts = _count(festival, nights, account.bars)
         for till, taken in zip(nights, amounts, strict=True):
             credit = till.credits.total_minor
             festival.story.append(f"{till.device.name} took {euros(taken)} for credits of {euros(credit)}")
             _sign(festival, TillNight(till.device.serial, till.night), CashAndCard(taken), CashAndCard(credit))
 
 
-def _count(festival: Festival, till: LostTill) -> int:
-    """Return the till's cash and card payments from this night on. Nobody can tell which of them have synced."""
-    enrolled = festival.venue.enrolled
+def _count(festival: Festival, nights: Sequence[LostTill], bars: Sequence[BarNight]) -> list[int]:
+    """Count the till's money from the first night on, and return what the office makes of it for each night's credits.
+
+    A shortage looks like credits for which the till took nothing. The form says that the organiser bears those.
+    """
+    till, enrolled = nights[0], festival.venue.enrolled
     deals = (deal for deal in festival.truth.deals_of(till.trader) if deal.night >= till.night)
-    at_till = (deal for deal in deals if deal.place in enrolled and enrolled[deal.place].certificate == till.device)
-    return sum(deal.taken_in_cash + deal.taken_by_card for deal in at_till)
+    at_till = [deal for deal in deals if deal.place in enrolled and enrolled[deal.place].certificate == till.device]
+    received = sum(deal.taken_in_cash + deal.taken_by_card for deal in at_till)
+    shortage = sum(deal.shortage for deal in at_till)
+    amounts = divide_count(nights, bars, received).taken_minor
+    borne = sum(divide_count(nights, bars, received + shortage).taken_minor) - sum(amounts)
+    message = f"{till.device.name} is {euros(shortage)} short, which costs the organiser {euros(borne)}"
+    festival.require(0 <= borne <= shortage, Assertion.TRADER_PAID, message)
+    festival.truth.shortages_taken_over[till.trader] += borne
+    return amounts
 
 
 def _sign(festival: Festival, till: TillNight | None, received: CashAndCard, recorded: CashAndCard) -> None:

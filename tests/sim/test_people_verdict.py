@@ -1,0 +1,82 @@
+"""Under "Finished", the money has been counted, and what people lack through a lost device is named."""
+
+import pytest
+
+from gateway.settlement.journal.accounts import Account
+from gateway.settlement.journal.reading import read_journal
+from gateway.settlement.journal.text import FINISHED, journal_verdict
+from tests.simulators.people.money import search
+from tests.simulators.people.money.excuses import Excuse
+from tests.simulators.people.money.festival import Assertion
+from tests.simulators.people.money.scenes import after
+from tests.simulators.people.money.table import DECLINED_REMAINDERS
+
+OWN_TILLS = "place_register#3 place_register@B#3"
+LOST_TOP_UP = f"{OWN_TILLS} top_up@B=40 partition top_up=50 lose"
+LOST_SALE = "top_up partition@C buy@C lose@C"
+
+STORIES = {
+    # The story, the risks that Summary names, and the organiser's shortage, in euros.
+    "declined_top_up": (f"{OWN_TILLS} enter_float top_up confirm_declined_top_up=100 count_drawer", {}, 100),
+    "declined_sale": (f"{OWN_TILLS} enter_float top_up confirm_declined_sale=8 count_drawer", {}, 8),
+    "declined_top_up_is_refunded": (f"{OWN_TILLS} confirm_declined_top_up=30 void_top_up", {}, 30),
+    "trader_bears_its_declined_top_up": ("confirm_declined_top_up", {}, 0),
+    "lost_top_up": (LOST_TOP_UP, {"surplus": 50}, -50),
+    "shortage_hides_part_of_a_lost_top_up": (f"{LOST_TOP_UP} pocket_cash@B=30", {"surplus": 20}, -20),
+    "declined_card_hides_a_lost_top_up": (f"{LOST_TOP_UP} Bob.confirm_declined_top_up@B=50", {}, 0),
+    "trader_keeps_a_lost_top_up": ("top_up@B partition top_up=50 lose", {}, 0),
+    "trader_lacks_a_lost_sale": (LOST_SALE, {}, 0),
+    "lost_return_looks_like_a_balance_sync": (
+        "top_up partition@B return_cups@B=50#27 lose@B give_to_guest buy",
+        {"balance_syncs": 10},
+        0,
+    ),
+    "lost_sale_looks_like_a_payout": ("top_up=50 buy=40 partition buy lose buy", {"guessed": 10}, 0),
+}
+
+
+def close(story):
+    """Play a story to its end, and return the organiser's journal."""
+    with after("") as festival:
+        outcome = search.play(festival, search.parse_history(story))
+        assert not outcome.violations, f"\n{outcome}"
+        return read_journal(festival.office, festival.claims)
+
+
+@pytest.mark.parametrize("manager", ["hurried", pytest.param("informed", marks=pytest.mark.full)])
+@pytest.mark.parametrize("name", STORIES)
+def test_story(name, manager):
+    story, risks, shortage = STORIES[name]
+    journal = close(story + " hurried" * (manager == "hurried"))
+    assert {risk: minor / 100 for risk, minor in journal.risks.items() if minor} == risks
+    assert journal.balances()[Account.DRAWERS] / 100 == shortage
+    if story.startswith(OWN_TILLS):
+        assert journal_verdict(journal).startswith(FINISHED)
+
+
+def test_organiser_bears_a_declined_top_up_at_a_traders_lost_till():
+    journal = close("top_up@B partition confirm_declined_top_up=30 lose buy hurried")
+    assert journal.balances()[Account.DRAWERS] == 30_00
+
+
+@pytest.mark.parametrize(
+    ("story", "omitted"),
+    [
+        (LOST_TOP_UP, "find_surpluses"),  # The verdict still calls the amount unknown.
+        (f"{LOST_TOP_UP} pocket_cash@B=30", "find_unknown_amounts"),
+        (LOST_SALE, "find_unknown_amounts"),
+    ],
+    ids=["surplus", "hidden top-up", "trader's sale"],
+)
+def test_unproven_tap_excuses_no_silence(monkeypatch, story, omitted):
+    monkeypatch.setattr(f"gateway.settlement.journal.entries.{omitted}", lambda *_: {})
+    outcome = search.run_history(search.parse_history(story))
+    assert outcome.excused[Excuse.UNPROVEN_TAP]
+    assert set(outcome.broken) == {Assertion.VERDICT_TRUE}
+
+
+@pytest.mark.parametrize("is_hurried", [False, True])
+def test_seeds_have_declined_card_payments(is_hurried):
+    histories = (search.draw_history(seed, is_hurried=is_hurried) for seed in DECLINED_REMAINDERS)
+    actions = {step.action for history in histories for step in history.steps}
+    assert {"confirm_declined_top_up", "confirm_declined_sale"} <= actions
