@@ -22,6 +22,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.office.closing.cases import unreimbursed_after_blocks
+from mesh.office.closing.clocks import clock_row_id
 from mesh.office.closing.held_balances import reservation_id
 from mesh.office.closing.untrusted_sales import withheld_sales
 from mesh.office.traders.book import TraderBook
@@ -37,6 +38,7 @@ from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.drawers import counted_late_minor
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.lost_devices import lost_devices
+from mesh.payments.views.night.misdated_spending import find_misdated_repeats, find_misdated_spending
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.report import Problem
 from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats, is_credit_withdrawn_since
@@ -56,6 +58,8 @@ class Risk(StrEnum):
     SURPLUS = "surplus"
     CASH_PAYOUTS = "cash_payouts"
     BLOCKS = "blocks"
+    CLOCKS = "clocks"
+    REPEATS = "repeats"
     REJECTED = "rejected"
     GUESSED = "guessed"
     CORRECTIONS = "corrections"
@@ -73,6 +77,8 @@ RISK_LABELS: Final = {
     Risk.SURPLUS: "Surplus, if guests paid it for top-ups that a lost till never synced",
     Risk.CASH_PAYOUTS: "Cash payouts charged to replacements, if a finder took them",
     Risk.BLOCKS: "Spent after a block and not reimbursed, if a finder spent it",
+    Risk.CLOCKS: "Spent with lost wristbands while a clock was wrong, if a finder spent it",
+    Risk.REPEATS: "Corrections that match a tap from a wrong clock, if the guest paid both",
     Risk.REJECTED: "Rejected taps, if real; the result already omits your own sales among them",
     Risk.GUESSED: "Sales, refunds and payouts whose seller or kind is a guess",
     Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",
@@ -150,6 +156,8 @@ def _wristband_risks(holdings: Holdings) -> Iterator[OpenItem]:
     ):
         for card, amount_minor in amounts_minor.items():
             yield _decided(risk, card, amount_minor)
+    for spending in find_misdated_spending(holdings):
+        yield _decided(Risk.CLOCKS, spending.card, spending.risk_minor, clock_row_id(spending.card))
 
 
 def _tap_risks(holdings: Holdings, decided: Iterable[tuple[UnpostedTaps, ManagerAdjustment]]) -> Iterator[OpenItem]:
@@ -171,6 +179,8 @@ def _held_balance_risks(holdings: Holdings) -> Iterator[OpenItem]:
     views = holdings.views
     for correction in cancelled_as_repeats(views):
         yield _adjusted(Risk.CORRECTIONS, correction, abs(correction.wristband_minor))
+    for correction in find_misdated_repeats(holdings):
+        yield _adjusted(Risk.REPEATS, correction, -correction.wristband_minor)
     # Every other device has delivered all of its entries, so it cannot have used the reservation.
     lost = {key_id(device.log_key) for device, _ in lost_devices(holdings)}
     for approval in views.approvals.released_unused(lost):

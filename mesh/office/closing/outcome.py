@@ -30,7 +30,7 @@ class Answers:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
-    """A doubt, and the entries that settle it. One without entries stays open."""
+    """A doubt, and the entries that settle it. One without entries returns in the next preview."""
 
     id: str
     """Short, and the same in every preview."""

@@ -27,6 +27,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.messages import join
 from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.cases import case_outcomes
+from mesh.office.closing.clocks import clock_outcomes
 from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, ticket_outcomes
 from mesh.office.closing.open_items import OpenItem, Risk, find_open_items
 from mesh.office.closing.outcome import OPEN, Answers, Outcome
@@ -141,6 +142,8 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
             planner.add(drafter)
         if planner.entry_count == drafted:
             break
+    if not awaited:
+        planner.add(clock_outcomes)  # Last, because it is about what the other rows leave to the guest.
     currency = event_config(views).currency
     warnings = [] if awaited else find_undecided(holdings, Wording(currency, max(holdings.last_ms.values()))).warnings
     items = find_open_items(holdings, warnings)
@@ -203,7 +206,9 @@ class _Planner:
         for drafted in drafter(self._holdings, self._answers):
             row = self._apply_answer(drafted)
             for card in {holder for named in (row.card, *row.other_cards) for holder in holders_of(views.cards, named)}:
-                self._last_rows[card] = row.id
+                # A row that changes nothing leaves the cost with the row that caused it.
+                if row.entries or row.chosen == OPEN or card not in self._last_rows:
+                    self._last_rows[card] = row.id
                 if row.entries:
                     self._signed_rows[card] = row.id
                 self._borne_before_minor.setdefault(card, _lost_minor(views, card, LossAccount.BORNE_BY_VENUE))

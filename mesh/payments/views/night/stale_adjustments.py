@@ -7,16 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from mesh.payments.entries.fields import TIME_MS
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.night_mark import SignOffType
+from mesh.payments.entries.night_mark import SignOff, SignOffType
 from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import CancelAdjustment, SettleMissingTaps, advise
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.monitoring.closes import Signed
 from mesh.payments.views.night.closes_only import BatchReader
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.tickets.view import TicketsView
@@ -26,6 +27,9 @@ from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.witnesses import Wristbands
+
+MayPrecede: TypeAlias = Callable[[bytes, Transaction, Signed[SignOff]], bool]
+"""Says whether a wristband's tap may have been made before a sign-off, although it is dated after it."""
 
 
 class StaleAdjustment(NamedTuple):
@@ -92,7 +96,9 @@ def _lapsed_adjustments(account: WristbandAccount) -> list[ManagerAdjustment]:
     return [signed.body for signed in latest if signed.entry_id not in in_effect]
 
 
-def repeats_recovered_tap(views: DeviceViews, cards: Wristbands, body: ManagerAdjustment) -> bool:
+def repeats_recovered_tap(
+    views: DeviceViews, cards: Wristbands, body: ManagerAdjustment, may_precede: MayPrecede = lambda *_: False
+) -> bool:
     """Return True if an unconfirmed correction has the amount of one recovered tap, or of all of them together."""
     if body.reason is not Reason.CORRECTION or not rules_of(cards.rules()).finds_stale_adjustments:
         return False
@@ -101,11 +107,13 @@ def repeats_recovered_tap(views: DeviceViews, cards: Wristbands, body: ManagerAd
         return False  # A manager has confirmed it, by signing it twice in a row.
     if not body.wristband_minor or is_offset(cards.account(body.card), body):
         return False
-    recovered_minor = [tap.delta_minor for tap in _recovered_taps(views, cards, body)]
+    recovered_minor = [tap.delta_minor for tap in _recovered_taps(views, cards, body, may_precede)]
     return body.wristband_minor in recovered_minor or body.wristband_minor == sum(recovered_minor)
 
 
-def _recovered_taps(views: DeviceViews, cards: Wristbands, correction: ManagerAdjustment) -> set[Transaction]:
+def _recovered_taps(
+    views: DeviceViews, cards: Wristbands, correction: ManagerAdjustment, may_precede: MayPrecede
+) -> set[Transaction]:
     """Return the guest's taps that were made before a manager closed or wrote off their device, but arrived after."""
     recovered = set()
     for sign_off in views.closes.sign_offs():
@@ -118,7 +126,7 @@ def _recovered_taps(views: DeviceViews, cards: Wristbands, correction: ManagerAd
                 if cards.trust.author(log_id) != sign_off.body.serial:
                     continue
                 was_missing = tap.seq > sign_off.body.heads.get(log_id, 0)
-                if was_missing and cards.time_ms(card, tap) <= sign_off.time_ms:
+                if was_missing and (cards.time_ms(card, tap) <= sign_off.time_ms or may_precede(card, tap, sign_off)):
                     recovered.add(tap)
     return recovered
 

@@ -38,7 +38,7 @@ def find_late_purchases(
 ) -> Iterator[LatePurchase]:
     """Yield the debits that do not lead up to the record which `reissue` consumed at the time `replaced_ms`."""
     writers = {tap.written: tap for tap in (*account.uncounted, *account.history)}
-    known_to_till = _ancestry(reissue.consumed, writers)
+    known_to_till = ancestry(reissue.consumed, writers)
     decided = account.disputed.union(*(signed.body.own for signed in account.decisions if signed.body.kept))
     gaps = {signed.body.subject for signed in account.adjustments if signed.body.reason is Reason.MISSING_TAPS}
     starts_of_later_use = {reissue.consumed, *_gaps_after(reissue, gaps, cards, card, account)}
@@ -48,7 +48,7 @@ def find_late_purchases(
             return False
         if not is_own:
             return True
-        return not starts_of_later_use.isdisjoint(_ancestry(record, writers))
+        return not starts_of_later_use.isdisjoint(ancestry(record, writers))
 
     for record, amount_minor in sorted(_debits_by_record(account).items()):
         if amount_minor <= 0 or record in known_to_till:
@@ -98,7 +98,7 @@ def _gaps_after(
     return [gap for gap in gaps if seqs[gap] > seqs[reissue.consumed]]
 
 
-def _ancestry(record: bytes, writers: Mapping[bytes, Transaction]) -> set[bytes]:
+def ancestry(record: bytes, writers: Mapping[bytes, Transaction]) -> set[bytes]:
     """Return a record and those before it, as far back as their writers are known."""
     records = {record}
     while record in writers:

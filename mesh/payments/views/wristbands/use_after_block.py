@@ -11,18 +11,19 @@ Suppose that a wristband with 100.00 is blocked, and that a finder then tops up 
 cash. The owner has lost 55.00. Of that, 15.00 is cash. The other 40.00 is reimbursed, or 30.00 under a cap of 30.00,
 and the rest is named as a risk.
 
-Clocks choose only the standard answer. A balance changes by a manager's decision, and never by a block.
+Clocks choose only the standard answer, and :mod:`.views.night.misdated_spending` names what a wrong one may cost the
+owner. A balance changes by a manager's decision, and never by a block.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import Transaction
-from mesh.payments.views.wristbands.account import index_by_record_read, walk_branch
+from mesh.payments.views.wristbands.account import WristbandAccount, index_by_record_read, walk_branch
 from mesh.payments.views.wristbands.allowance import is_allowance
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
@@ -65,9 +66,9 @@ def find_use_after_block(cards: Wristbands, card: bytes, blocked_ms: int | None)
         return []
     account = cards.account(card)
     children = index_by_record_read(account.history)
-    later = [tap for tap in _moving_money(account.counted) if cards.time_ms(card, tap) > blocked_ms]
+    later = [tap for tap in moving_money(account.counted) if cards.time_ms(card, tap) > blocked_ms]
     # What follows such a tap on the chip is later still, whatever its register's clock says.
-    branches = {tap: tuple(_moving_money(walk_branch(tap, children))) for tap in later}
+    branches = {tap: tuple(moving_money(walk_branch(tap, children))) for tap in later}
     followers = {tap for branch in branches.values() for tap in branch[1:]}
     runs = [branch for first, branch in branches.items() if first not in followers]
     if not runs:
@@ -92,7 +93,7 @@ def find_use_after_block(cards: Wristbands, card: bytes, blocked_ms: int | None)
     return list(map(describe, runs))
 
 
-def _moving_money(taps: Iterable[Transaction]) -> Iterable[Transaction]:
+def moving_money(taps: Iterable[Transaction]) -> Iterable[Transaction]:
     """Leave out voids and invalid taps. An allowance, or a balance that a till has moved here, is the owner's."""
     return (tap for tap in taps if tap.operation in _BY_HOLDER and not (tap.voided or is_allowance(tap)))
 
@@ -108,10 +109,14 @@ def unreimbursed_after_block_minor(cards: Wristbands, card: bytes, blocked_ms: i
     account = cards.account(card)
     # A credit may cover earlier taps too, so those count on both sides.
     records = account.disputed.union(tap.written for use in uses for tap in use.taps)
-    taps = [tap for tap in _moving_money(account.counted) if tap.written in records]
+    return max(0, borne_by_owner_minor(account, records) - charged_cash_minor(cards, card))
+
+
+def borne_by_owner_minor(account: WristbandAccount, records: Collection[bytes]) -> int:
+    """Return what the taps that wrote these records have cost the owner. They must include the disputed ones."""
+    taps = [tap for tap in moving_money(account.counted) if tap.written in records]
     sales = {(tap.author, tap.tap_id) for tap in taps}
     taps += [tap for tap in account.counted if (tap.author, tap.voided) in sales]
     credited_minor = sum(credit.amount_minor for credit in account.borne if not credit.is_top_up)
     overdraft_minor = max(0, -account.balance_minor)  # The venue bears it.
-    borne_minor = reimbursable_minor(account, taps) - credited_minor - overdraft_minor
-    return max(0, borne_minor - charged_cash_minor(cards, card))
+    return max(0, reimbursable_minor(account, taps) - credited_minor - overdraft_minor)
