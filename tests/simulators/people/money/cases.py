@@ -16,11 +16,12 @@ from mesh.payments.views.wristbands.account import index_by_record_read, walk_br
 from mesh.payments.views.wristbands.answers import draft_answer
 from mesh.payments.views.wristbands.cases import Branch, branch_name, cases_of
 from mesh.payments.views.wristbands.charges import ChargeDraft, awaits_unblock, draft_charge, follow_decision
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.other_hands import list_taps, select_dispute
 from mesh.payments.views.wristbands.questions import Choice, ask_about_block
 from mesh.payments.views.wristbands.replacements import assess_replaced
 from mesh.payments.views.wristbands.resolution import draft_decision
-from tests.simulators.people.money import blocks
+from tests.simulators.people.money import blocks, clocks
 from tests.simulators.people.money.festival import Festival, action
 from tests.simulators.people.money.steps import Step, pick
 from tests.simulators.people.truth import Guest, Wristband, euros
@@ -47,7 +48,7 @@ def write_off_cases(festival: Festival, step: Step) -> None:
 def decide_open_cases(festival: Festival) -> None:
     """Decide the cases that the office lists, and release what missing readers have reserved."""
     blocks.note_use_after_reports(festival)
-    warned = blocks.warned_wristbands(festival)
+    warned = blocks.warned_wristbands(festival) | set(map(wristband_number, clocks.named_risks(festival)))
     for guest, band in festival.wristbands():
         case, cards = Case(festival, guest, band), festival.office.views.cards
         if case.card not in cards.cards():

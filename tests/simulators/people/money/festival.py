@@ -116,6 +116,7 @@ class Festival:
         self.releases: dict[str, Release] = {}
         self.open_drawers: set[Bar] = set()
         self.rung_up_at_count: dict[str, int] = {}
+        self.has_stopped_clock = False
         self.is_hurried = False
         self.reimburses_clones = False
         self.closing_began = 0

@@ -14,6 +14,7 @@ from tests.simulators.people.money import (  # noqa: F401  # Some only register 
     bars,
     blocks,
     checks,
+    clocks,
     closing,
     coverage,
     crew,

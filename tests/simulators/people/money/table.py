@@ -167,8 +167,8 @@ HURRIED: Final = {
 }
 """Further themes, for the seeds with the hurried manager. Mutants have recorded the others, which must not change."""
 HURRIED_AFTER: Final = ("confirm_outcomes sign export", "confirm_outcomes find", "confirm_outcomes expire")
-SCRIPTED: Final = ("decide_truthfully", "invent_torn_return")
-"""Only for fixed stories. One reads the truth, and the other is detected only above the cap on returns."""
+SCRIPTED: Final = ("decide_truthfully", "invent_torn_return", "stop_clock_unobserved")
+"""Only for fixed stories. The first reads the truth, and the others are detected only in some histories."""
 BLOCKS: Final = ("report_loss", "hand_in", "claim_as_finder", "try_every_way")
 """Only in stories and in `RARE`: nothing protects a lost wristband that is not reported."""
 
@@ -189,6 +189,10 @@ RARE: Final = {
     75: "top_up@A lose_wristband report_loss claim_as_finder hand_in buy",
     76: "top_up@A lose_wristband claim_as_finder report_loss try_every_way@A ask_at_till@B buy",
     77: "top_up@A partition@B lose_wristband report_loss thief.buy@B connect_all claim_as_finder report_loss",
+    80: "top_up@A stop_clock@B top_up@A lose_wristband report_loss thief.buy@B thief.pay_out@B",
+    81: "top_up@A stop_clock@B buy@B lose_wristband ask_at_till@A thief.buy@B",
+    83: "top_up@A buy@B stop_clock@B next_night lose_wristband report_loss thief.buy@B ask_at_till@A thief.buy@B",
+    84: "top_up@A partition@B buy@B stop_clock@A top_up@B lose_wristband ask_at_till@A thief.buy@B",
     87: "top_up=50 buy_cups@A partition@A refund_purchase void_sale@A buy_cups@B refund_purchase",
 }
 """Episodes that seeds hardly reach by chance, mostly because they need a new wristband and devices in sync.

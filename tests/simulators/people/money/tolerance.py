@@ -11,6 +11,7 @@ from mesh.office.closing.open_items import Risk
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
+from tests.simulators.people.money import clocks
 from tests.simulators.people.money.excuses import Doubted, Excuse, Margin
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, Wristband, total
@@ -199,6 +200,7 @@ class NamedTolerance(Tolerance):
         self._after_blocks = unreimbursed_after_blocks(festival.office)
         is_named = journal.risks[Risk.BLOCKS] == sum(self._after_blocks.values())
         festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits what was spent after a block")
+        self._misdated = clocks.named_thefts(festival, journal)
         self._voided_cents = journal.risks[Risk.REFUNDS]
         shortage = max(0, journal.balances().get(Account.DRAWERS, 0))
         self._replaced_cents = journal.risks[Risk.REPLACEMENTS] + shortage
@@ -230,6 +232,7 @@ class NamedTolerance(Tolerance):
         cash = min(self._charged_cash(guest), -total(guest.payouts_after_replacement()))
         unnamed = max(0, evident - self._unreimbursed(guest))
         unnamed += sum(self._unnamed_after_report(guest, band) for band in guest.wristbands)
+        unnamed -= self._misdated[guest]
         return Excuse.UNREIMBURSED_THEFT.up_to(guest.unreimbursed(self._cap) - unnamed) + Excuse.CHARGED_CASH.up_to(
             cash
         )

@@ -1,0 +1,251 @@
+"""What a lost wristband's owner bears only by a time that the logs contradict is a named risk, and changes no amount.
+
+The cap on reimbursements is 30.00 here.
+"""
+
+import pytest
+
+from gateway.settlement.journal.reading import read_journal
+from mesh.office.closing.clocks import TOPIC, clock_row_id
+from mesh.office.closing.open_items import Risk
+from mesh.office.closing.outcome import Answers
+from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.views.wristbands.questions import Topic
+from tests.simulators.people.money import closing
+from tests.simulators.people.money.clocks import OFF_S, report_clock, set_clock
+from tests.simulators.people.money.scenes import after, play
+from tests.simulators.people.money.search import parse_history, run_history
+
+HOUR_S = 3600
+STOPPED = "top_up=50 stop_clock_unobserved@B top_up=10"
+BLOCKED = "lose_wristband report_loss"
+REPLACED = "lose_wristband ask_at_till"
+
+STORIES = {
+    # The story, and in euros: what the guest is paid, and the risks.
+    "block": (f"{STOPPED} {BLOCKED} thief.buy@B=20", 40, {Risk.CLOCKS: 20}),
+    "replacement": (f"{STOPPED} {REPLACED} thief.buy@B=20", 40, {Risk.CLOCKS: 20}),
+    "both": (f"{STOPPED} {BLOCKED} thief.buy@B=20 ask_at_till thief.buy@B=5", 35, {Risk.CLOCKS: 25}),
+    "inherited block": (f"{STOPPED} partition@A {BLOCKED} ask_at_till buy@B=20", 40, {Risk.CLOCKS: 20}),
+    "cash": (f"{STOPPED} {BLOCKED} thief.pay_out@B", 0, {Risk.CLOCKS: 60}),
+    "cash after a replacement": (f"{STOPPED} {REPLACED} thief.pay_out@B", 0, {Risk.CLOCKS: 60}),
+    "then a right clock": (f"{STOPPED} partition@C {BLOCKED} thief.buy@B=20 thief.buy@C=5", 40, {Risk.CLOCKS: 20}),
+    "beside cash after the block": (
+        "top_up=60 stop_clock@C partition@B lose_wristband report_loss thief.buy@C=20 thief.pay_out@B",
+        0,
+        {Risk.CLOCKS: 20, Risk.BLOCKS: 40},
+    ),
+    "another wristband's order": (
+        f"top_up=60 stop_clock_unobserved@B Bob.top_up {BLOCKED} thief.buy@B=20 Bob.buy@B=10",
+        40,
+        {Risk.CLOCKS: 20},
+    ),
+    "report": (f"top_up=60 stop_clock@B {BLOCKED} thief.buy@B=20", 40, {Risk.CLOCKS: 20}),
+    "top-up before a slow till's replacement": (
+        f"top_up=30 partition@B stop_clock@A top_up@B=30 {REPLACED} thief.buy@B=20",
+        40,
+        {Risk.CLOCKS: 20},
+    ),
+    "after a tap at a right clock": (f"{STOPPED} partition@C {BLOCKED} thief.buy@C=5 thief.buy@B=20", 60, {}),
+    "vouched-for": (f"{STOPPED} buy@B=20 buy=5 {BLOCKED}", 35, {}),
+    "known to the replacing till": (f"{STOPPED} buy@B=20 connect_all {REPLACED}", 40, {}),
+    "voided": (f"{STOPPED} report_loss buy@B=20 void_sale@B", 60, {}),
+    "unblocked": (f"{STOPPED} {BLOCKED} thief.buy@B=20 hand_in", 40, {}),
+    "never lost": (f"{STOPPED} buy@B=20", 40, {}),
+    "restart with a right clock": (f"top_up=60 next_night restart@B partition@B buy@B=20 {REPLACED}", 40, {}),
+}
+
+
+def sign(event, choice=None):
+    """Sign the preview, and return it."""
+    changes = {clock_row_id(card): choice for card in event.counters.cards.values()} if choice else {}
+    plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings(), Answers(changes=changes))
+    for kind, body in plan.entries:
+        event.venue.publish(kind, body)
+    assert not has_unsigned_outcomes(event.office)
+    assert plan.total_risk_minor == sum(read_journal(event.office).risks.values())
+    return plan
+
+
+def outcome(event):
+    """Return what Ann is owed and Summary's risks, in euros."""
+    paid_minor = sum(event.payable(band).amount_minor for band in event.truth.guests[0].wristbands)
+    return paid_minor / 100, {risk: minor / 100 for risk, minor in read_journal(event.office).risks.items() if minor}
+
+
+def close(event):
+    closing.gather(event)
+    rows = [row for row in sign(event).outcomes if row.topic == TOPIC]
+    paid, risks = outcome(event)
+    assert sum(row.risk_minor for row in rows) == 100 * risks.get(Risk.CLOCKS, 0)
+    assert len(rows) == (Risk.CLOCKS in risks)
+    assert not any(row.entries for row in rows)
+    return paid, risks
+
+
+@pytest.mark.parametrize(("story", "paid", "risks"), STORIES.values(), ids=STORIES)
+def test_standard_outcome(story, paid, risks):
+    with after(story) as event:
+        assert close(event) == (paid, risks)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("manager", ["", "hurried"], ids=["informed", "hurried"])
+@pytest.mark.parametrize("name", STORIES)
+def test_story_passes_the_people_check(name, manager):
+    result = run_history(parse_history(f"{STORIES[name][0]} {manager}"))
+    assert not result.violations, f"\n{result}"
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("loss", [BLOCKED, REPLACED])
+def test_people_check_notices_a_loss_that_no_risk_names(loss):
+    result = run_history(parse_history(f"top_up=60 stop_clock_unobserved@B {loss} thief.buy@B=20 hurried"))
+    assert [violation.assertion.name for violation in result.violations] == ["GUEST_WHOLE"]
+
+
+@pytest.mark.parametrize("is_signed", [False, True], ids=["at once", "later"])
+@pytest.mark.parametrize("name", ["block", "replacement", "both", "then a right clock"])
+def test_manager_can_reimburse_the_guest(name, is_signed):
+    with after(STORIES[name][0]) as event:
+        closing.gather(event)
+        if is_signed:
+            sign(event)
+        plan = sign(event, "finder")
+        assert outcome(event) == (60, {})
+        assert plan.outcomes[-1].guest_minor == 100 * STORIES[name][2][Risk.CLOCKS]
+        assert not sign(event).outcomes
+
+
+def test_guest_can_be_reimbursed_after_the_balance_has_expired():
+    with after(STORIES["block"][0]) as event:
+        closing.gather(event)
+        play(event, "expire")
+        assert outcome(event) == (0, {Risk.CLOCKS: 20})
+        sign(event, "finder")
+        assert outcome(event) == (20, {})
+
+
+def test_what_exceeds_the_cap_stays_a_risk():
+    with after(f"{STOPPED} {BLOCKED} thief.buy@B=50") as event:
+        closing.gather(event)
+        assert sign(event, "finder").cost_minor == 30_00
+        assert outcome(event) == (40, {Risk.CLOCKS: 20})
+
+
+def test_cost_stays_with_the_row_that_causes_it():
+    with after(STORIES["then a right clock"][0]) as event:
+        closing.gather(event)
+        assert [(row.topic, row.cost_minor) for row in sign(event).outcomes] == [(Topic.BLOCK, 5_00), (TOPIC, 0)]
+
+
+@pytest.mark.parametrize("loss", [BLOCKED, REPLACED])
+def test_small_skew_is_no_evidence(loss):
+    with after("top_up=50 partition@B") as event:
+        set_clock(event.devices[1], -200_000)
+        report_clock(event.devices[1], 200)
+        play(event, f"top_up=10 buy@B=20 {loss}")
+        assert close(event) == (40, {})
+
+
+def test_report_doubts_only_the_taps_within_its_offset():
+    with after("top_up=60 partition@B") as event:
+        event.venue.wait(2 * HOUR_S)
+        set_clock(event.devices[1], -1000 * HOUR_S)
+        report_clock(event.devices[1], HOUR_S)
+        play(event, "buy@B=5")
+        event.venue.wait(2 * HOUR_S)
+        play(event, f"{BLOCKED} thief.buy@B=20")
+        assert close(event) == (35, {Risk.CLOCKS: 20})
+
+
+def test_later_report_counts_even_after_the_clock_was_set():
+    with after("top_up=60 stop_clock_unobserved@B") as event:
+        bar = event.devices[1]
+        report_clock(bar, 0)
+        play(event, f"{BLOCKED} thief.buy@B=20")
+        report_clock(bar, OFF_S, key_id(event.venue.office.certificate.log_key))
+        set_clock(bar, 0)
+        report_clock(bar, 0)
+        assert close(event) == (40, {Risk.CLOCKS: 20})
+
+
+def test_report_before_the_clock_was_set_does_not_doubt_later_taps():
+    with after("top_up=60 stop_clock_unobserved@B") as event:
+        report_clock(bar := event.devices[1], OFF_S)
+        set_clock(bar, 0)
+        report_clock(bar, 0)
+        play(event, f"buy@B=20 {BLOCKED}")
+        assert close(event) == (40, {})
+
+
+def test_managers_clock_is_ahead():
+    with after("top_up=60 partition@B") as event:
+        set_clock(event.venue.office, 1000 * HOUR_S)
+        report_clock(event.venue.office, -HOUR_S)
+        play(event, f"{BLOCKED} thief.buy@B=20")
+        assert close(event) == (40, {Risk.CLOCKS: 20})
+
+
+def test_replacing_tills_clock_is_ahead():
+    with after("top_up=60 partition@B") as event:
+        set_clock(event.devices[0], 1000 * HOUR_S)
+        play(event, f"{REPLACED} thief.buy@B=20 buy@C=5")
+        assert close(event) == (35, {Risk.CLOCKS: 20})
+
+
+def test_venue_bears_the_owners_purchase_before_a_slow_tills_replacement():
+    with after(f"top_up=60 partition@B stop_clock@A buy@B=20 {REPLACED}") as event:
+        closing.gather(event)
+        assert [(row.topic, row.cost_minor) for row in sign(event).outcomes] == [(Topic.REPLACEMENT, 20_00)]
+        assert outcome(event) == (60, {})
+
+
+def test_owners_top_up_at_a_fast_clock_does_not_silently_pay_for_a_finder():
+    with after("top_up=30 partition@C") as event:
+        set_clock(event.devices[0], 1000 * HOUR_S)
+        play(event, f"top_up=30 {BLOCKED} thief.buy@C=20")
+        assert close(event) == (40, {Risk.CLOCKS: 20})
+        sign(event, "finder")
+        assert outcome(event) == (60, {})
+
+
+def close_first_night(event):
+    for station in event.devices:
+        station.close_night()
+
+
+@pytest.mark.parametrize("loss", [BLOCKED, REPLACED])
+def test_nights_number_shows_a_stopped_clock(loss):
+    with after("top_up=60") as event:
+        close_first_night(event)
+        play(event, "stop_clock_unobserved@B")
+        for station in event.devices:
+            station.open_night()
+        play(event, f"{loss} thief.buy@B=20")
+        assert close(event) == (40, {Risk.CLOCKS: 20})
+
+
+@pytest.mark.parametrize(("off_s", "restart"), [(0, ""), (5 * HOUR_S, "restart@B")], ids=["stays on", "short break"])
+def test_bar_may_begin_a_night_long_before_the_others(off_s, restart):
+    with after("top_up=60 partition@B") as event:
+        close_first_night(event)
+        event.venue.wait(off_s)
+        play(event, restart)
+        event.devices[1].open_night()
+        play(event, "buy@B=20")
+        event.venue.wait(OFF_S)
+        event.devices[0].open_night()
+        play(event, f"Bob.top_up {BLOCKED}")
+        assert close(event) == (40, {})
+
+
+@pytest.mark.parametrize(
+    ("ahead_s", "paid", "risks"), [(0, 35, {Risk.CORRECTIONS: 20}), (OFF_S, 15, {Risk.REPEATS: 20})]
+)
+def test_correction_for_a_tap_that_a_fast_clock_dates_after_the_write_off(ahead_s, paid, risks):
+    with after("top_up=60 partition@C") as event:
+        set_clock(event.devices[2], 1000 * ahead_s)
+        play(event, "buy@C=20 lose@C write_off debit_wrong_guest=20 find buy=5")
+        assert close(event) == (paid, risks)
