@@ -99,7 +99,7 @@ def test_story_passes_the_people_check(name, manager):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("loss", [BLOCKED, REPLACED])
+@pytest.mark.parametrize("loss", [BLOCKED, REPLACED], ids=["block", "replacement"])
 def test_people_check_notices_a_loss_that_no_risk_names(loss):
     result = run_history(parse_history(f"top_up=60 stop_clock_unobserved@B {loss} thief.buy@B=20 hurried"))
     assert [violation.assertion.name for violation in result.violations] == ["GUEST_WHOLE"]
@@ -140,7 +140,7 @@ def test_cost_stays_with_the_row_that_causes_it():
         assert [(row.topic, row.cost_minor) for row in sign(event).outcomes] == [(Topic.BLOCK, 5_00), (TOPIC, 0)]
 
 
-@pytest.mark.parametrize("loss", [BLOCKED, REPLACED])
+@pytest.mark.parametrize("loss", [BLOCKED, REPLACED], ids=["block", "replacement"])
 def test_small_skew_is_no_evidence(loss):
     with after("top_up=50 partition@B") as event:
         set_clock(event.devices[1], -200_000)
@@ -216,7 +216,7 @@ def close_first_night(event):
         station.close_night()
 
 
-@pytest.mark.parametrize("loss", [BLOCKED, REPLACED])
+@pytest.mark.parametrize("loss", [BLOCKED, REPLACED], ids=["block", "replacement"])
 def test_nights_number_shows_a_stopped_clock(loss):
     with after("top_up=60") as event:
         close_first_night(event)

@@ -92,12 +92,17 @@ class ClockReports:
 
     def _read_heartbeats(self, log_id: bytes) -> Iterator[tuple[int, Heartbeat, tuple[ClockOffset, ...]]]:
         """Those after a revocation's cutoff count too: a report changes no amount, and only raises a doubt."""
+        batches = self._holdings.batches(log_id, 1, self._holdings.held_seq(log_id))
+        entries = [(time_ms, kind, body) for batch in batches for *_, time_ms, kind, body in batch.fields]
+        heartbeats = self._holdings.views.heartbeats.of(log_id)
+        has_skew = heartbeats is not None and heartbeats.newest.skew_s != 0
+        if not (has_skew or any(kind == Kind.CLOCKS for _, kind, _ in entries)):
+            return  # Most logs report no difference, and need not be decoded.
         readings: tuple[ClockOffset, ...] = ()
-        for batch in self._holdings.batches(log_id, 1, self._holdings.held_seq(log_id)):
-            for *_, time_ms, kind, body in batch.fields:
-                with suppress(PeerError):
-                    if kind == Kind.CLOCKS:
-                        readings = decode_clocks(body)
-                    elif kind == Kind.HEARTBEAT:
-                        yield time_ms, decode_heartbeat(body), readings
-                        readings = ()
+        for time_ms, kind, body in entries:
+            with suppress(PeerError):
+                if kind == Kind.CLOCKS:
+                    readings = decode_clocks(body)
+                elif kind == Kind.HEARTBEAT:
+                    yield time_ms, decode_heartbeat(body), readings
+                    readings = ()
