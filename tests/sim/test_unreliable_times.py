@@ -5,12 +5,16 @@ The cap on reimbursements is 30.00 here.
 
 import pytest
 
+from gateway.office.closing_state import ClosingState
+from gateway.office.closing_steps import closing_steps
+from gateway.office.payout_steps import Status
 from gateway.settlement.journal.reading import read_journal
 from mesh.office.closing.clocks import TOPIC, clock_row_id
 from mesh.office.closing.open_items import Risk
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.wristbands.questions import Topic
 from tests.simulators.people.money import closing
 from tests.simulators.people.money.clocks import OFF_S, report_clock, set_clock
@@ -249,3 +253,12 @@ def test_correction_for_a_tap_that_a_fast_clock_dates_after_the_write_off(ahead_
         set_clock(event.devices[2], 1000 * ahead_s)
         play(event, "buy@C=20 lose@C write_off debit_wrong_guest=20 find buy=5")
         assert close(event) == (paid, risks)
+
+
+def test_closing_step_leads_to_the_row_although_there_is_nothing_to_sign(tmp_path):
+    with after(STORIES["block"][0]) as event:
+        closing.gather(event)
+        report = night_report(event.office, event.venue.office.process.wall_ms())
+        state = ClosingState(tmp_path, event.office, report, lambda: read_journal(event.office))
+        step = closing_steps(state)["settle"]
+    assert step.status is Status.CHECK and "EUR 20.00" in step.text
