@@ -34,7 +34,7 @@ def _archive(state: ClosingState) -> Step:
         return _NOT_YET
     night = state.night_to_archive
     if night is None and state.final_archive is not None:
-        return Step(Status.DONE, f"{state.final_archive.name} has every sale, payout and decision.")
+        return Step(Status.DONE, f"{state.final_archive.location} has every sale, payout and decision.")
     if night is None:
         return Step(Status.DONE, "Every night is archived.")
     title = night_title(night.night, is_corrections=night.is_corrections)

@@ -27,7 +27,7 @@ from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.formatting.night import STATE_LABELS, night_lines, night_title
 from mesh.payments.remedies import BackUp, Caution
 from mesh.payments.service.night import open_holdings
-from mesh.payments.service.night_archive import archive_night, unused_archive_path
+from mesh.payments.service.night_archive import archive_location, archive_night, unused_archive_path
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.backend_problems import BACKEND_CODES, without_repeated_faults
 from mesh.payments.views.night.holdings import Holdings
@@ -108,7 +108,7 @@ def _is_outdated(path: Path, state: ClosingState) -> bool:
     if stated is None:
         return False
     if state.last_night is not None and stated == state.report.nights[-1]:
-        return state.final_archive is None or state.final_archive.name != path.name
+        return state.final_archive is None or state.final_archive.location != archive_location(state.venue, path)
     return stated not in state.report.nights
 
 

@@ -88,17 +88,23 @@ def unused_archive_path(directory: Path, name: str) -> Path:
     return next(candidate for candidate in candidates if not candidate.exists())
 
 
+def archive_location(venue: Path, path: Path) -> str:
+    """A name is not enough, because a page and a command may both choose it. The event's directory may move."""
+    venue, path = venue.resolve(), path.resolve()
+    return path.relative_to(venue).as_posix() if path.is_relative_to(venue) else str(path)
+
+
 def _record_archive(directory: Path, path: Path, holdings: StoredHoldings, report: NightReport) -> None:
     earlier = read_archived(directory)
     figures = {**earlier.figures, report.night: report.nights[report.night - 1]}
     final = earlier.final
     has_ended = holdings.views.closes.last_night() is not None
     if has_ended and report.is_complete and report.night == len(report.nights):
-        final = FinalArchive.of(path.name, holdings)
+        final = FinalArchive.of(archive_location(directory.resolve().parent, path), holdings)
     stored = [report_fields(night) for night in figures.values()]
     if final is not None:  # Earlier releases expect a list of nights, and ignore their other keys.
         heads = {log_id.hex(): seq for log_id, seq in final.heads.items()}
-        stored[-1]["final"] = {"name": final.name, "heads": heads}
+        stored[-1]["final"] = {"location": final.location, "heads": heads}
     replace_advisory_file(directory / ARCHIVED_FILE, json.dumps(stored).encode())
 
 
@@ -115,6 +121,6 @@ def read_archived(directory: Path) -> ArchiveRecord:
             return ArchiveRecord(figures)
         final = nights[-1]["final"]
         heads = {bytes.fromhex(log_id): int(seq) for log_id, seq in dict(final["heads"]).items()}
-        return ArchiveRecord(figures, FinalArchive(str(final["name"]), heads))
+        return ArchiveRecord(figures, FinalArchive(str(final["location"]), heads))
     except (OSError, ValueError, LookupError, TypeError):
         return ArchiveRecord()

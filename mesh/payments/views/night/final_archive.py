@@ -50,15 +50,15 @@ one that is forgotten here costs another archive, and never a false "Finished"."
 class FinalArchive:
     """An archive that was written after the end of the event, when every night was complete."""
 
-    name: str
-    """That of its file."""
+    location: str
+    """The path of its file, relative to the event's directory if it is in there."""
     heads: Mapping[bytes, int]
     """The last seq that it has of each money and control log."""
 
     @classmethod
-    def of(cls, name: str, holdings: Holdings) -> FinalArchive:
+    def of(cls, location: str, holdings: Holdings) -> FinalArchive:
         logs = (log_id for log_id, genesis in holdings.geneses.items() if genesis.lane is not Lane.TELEMETRY)
-        return cls(name, {log_id: holdings.held_seq(log_id) for log_id in logs})
+        return cls(location, {log_id: holdings.held_seq(log_id) for log_id in logs})
 
     def is_current(self, holdings: Holdings) -> bool:
         return not any(self._lacks_entries(holdings, log_id) for log_id in holdings.geneses)

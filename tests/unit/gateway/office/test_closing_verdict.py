@@ -131,7 +131,7 @@ def test_retiring_a_device_leaves_the_event_finished(settled):
     assert progress(settled)["finished"]
 
 
-@pytest.mark.parametrize("final", [None, 7, {"name": "x", "heads": {"zz": 1}}], ids=["0.6", "damaged", "bad head"])
+@pytest.mark.parametrize("final", [None, 7, {"location": "x", "heads": {"zz": 1}}], ids=["0.6", "damaged", "bad head"])
 def test_record_that_does_not_say_what_the_archive_has_needs_another(settled, final):
     archive(settled)
     record = settled.home / "manager" / ARCHIVED_FILE
@@ -174,3 +174,14 @@ def test_page_says_which_file_has_the_books(event):
     page = archive_on_page()
     assert "night-1-version-2.zip has every sale, payout and decision" in page.text
     assert {"night-1-version-2.zip", "night-1.zip (out of date)"} == set(re.findall(r">Download (.*?)<", page.html))
+
+
+def test_file_of_the_same_name_elsewhere_does_not_vouch_for_an_outdated_download(event):
+    with running_office(event.home) as browser:
+        browser.confirm(browser.submit(browser.get("/closing"), "/closing/archive"))
+    event.command("night", "end-event")
+    assert "Wrote night-1.zip" in archive(event)
+    with running_office(event.home) as browser:
+        page = browser.get("/closing").text
+    assert f"{event.directory.resolve() / 'night-1.zip'} has every sale" in page
+    assert "Download night-1.zip (out of date)" in page
