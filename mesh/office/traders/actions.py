@@ -167,6 +167,7 @@ async def record_count(
     if difference_minor > 0:
         surplus = money(difference_minor)
         lines.append(f"{surplus} is more than wristbands show. It may be from unsynced sales, so the trader keeps it.")
+        lines.append("It may also be from top-ups that no wristband showed again, which guests may yet ask for.")
     elif difference_minor < 0:
         lines.append(Caution(f"Warning: the till is {money(-difference_minor)} short of that. Check the amounts."))
     return await _sign_takings(office, dict(zip(nights, taken_minor, strict=True)), lines, review)
