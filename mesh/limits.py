@@ -394,6 +394,8 @@ SCREEN_INVITED_S_MAX: Final = 300.0
 """Lifetime of a pairing QR code."""
 SCREEN_REQUEST_S_MAX: Final = 5.0
 """Time for a browser to send its request, and to read the response."""
+SCREEN_SEARCH_S_MAX: Final = 60.0
+"""The search for an old receipt reads all sales since, which takes a small board many seconds."""
 SCREEN_SEND_S_MAX: Final = 10.0
 """A page that does not read its updates for this long is disconnected."""
 DASHBOARD_CONNECTIONS_MAX: Final = 128

@@ -90,6 +90,10 @@ class Slot:
         finally:
             self.stalls_at = trio.current_time() + _GRACE_S
 
+    def extend(self, seconds: float) -> None:
+        """Give the connection more time, for a slow request of a client that has authenticated."""
+        self._scope.deadline = max(self._scope.deadline, trio.current_time() + seconds)
+
     def release(self) -> None:
         self._limit.idle.pop(self, None)
         self._limit.active.discard(self)

@@ -42,11 +42,11 @@ from reader.register.cashiers import Cashiers
 from reader.register.clock import RegisterClock
 from reader.register.drawer import Drawer, RegisterError
 from reader.register.escpos import PAPER_COLUMNS
-from reader.register.own_sales import read_history, scan_own_entries
+from reader.register.own_sales import RecordedSale, read_history, scan_own_entries
 from reader.register.permissions import Permissions
 from reader.register.print_queue import PrintQueue
 from reader.register.receipt import CONSOLE_COLUMNS, Translate
-from reader.register.receipt_issuer import ReceiptIssuer
+from reader.register.receipt_issuer import NOT_FOUND, ReceiptIssuer
 from reader.register.refund_selection import RefundRequest, build_refund
 from reader.register.reply import SHEET_S, TAKE_A_PHOTO, RegisterReply, notice_reply
 from reader.register.reports import RegisterReports
@@ -221,6 +221,13 @@ class Register:
             )
             raise RegisterError(text.format(number=receipt_id, example=self._device.certificate.receipt_id(412)))
         return int(match["number"])
+
+    async def find_receipt(self, receipt_id: str) -> RecordedSale:
+        """Return the sale that staff may go on to refund, so the series is required. Raises `RegisterError`."""
+        number = self._receipt_number(receipt_id, needs_series=True) if _RECEIPT_ID.fullmatch(receipt_id) else 0
+        if not number:  # It would stand for the latest sale.
+            raise RegisterError(NOT_FOUND.format(number=receipt_id))
+        return await self.issuer.find_sale(number)
 
     async def _receipt(self, number: int, screen: str, *, prints: bool) -> RegisterReply:
         recorded = await self.issuer.find_sale(number)

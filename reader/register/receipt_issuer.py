@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
+from typing import Final
 
 import trio
 
@@ -29,6 +30,8 @@ from reader.register.escpos import encode_receipt
 from reader.register.own_sales import RecordedSale, find_receipt_number, find_sales, scan_own_entries
 from reader.register.print_queue import PrintQueue, ReceiptJob
 from reader.register.receipt import CustomerReceipt, ReceiptHeading, Translate, build_receipt
+
+NOT_FOUND: Final = _("receipt {number} was not found at this register. Nothing was changed")
 
 
 def letterhead(device: Device, translate: Translate, places: Iterable[tuple[int, str]] = ()) -> tuple[str, ...]:
@@ -103,7 +106,7 @@ class ReceiptIssuer:
                 "receipt {number} was not found, and may be among this register's lost records. Nothing was changed"
             )
         elif number:
-            text = _("receipt {number} was not found at this register. Nothing was changed")
+            text = NOT_FOUND
         else:
             raise RegisterError(_("there are no sales yet. Nothing was changed"))
         raise RegisterError(text.format(number=self._device.certificate.receipt_id(number)))

@@ -5,7 +5,7 @@ import { localise } from "./money.js";
 import { TEXTS } from "./texts.js";
 
 const DIGITS_MAX = 9, PIN_MAX = 12, NUMBER_DIGITS = 8, NUMBER_DIGITS_MAX = 16; // NUMBER_*: a wristband number.
-const VOUCHER_DIGITS = 20, QUANTITY_DIGITS = 3;
+const VOUCHER_DIGITS = 20, QUANTITY_DIGITS = 3, RECEIPT_CHARS = 16;
 const CODE_CHARS = 10, CODE_LETTERS = "ABCDEFGHJKMNPQRSTVWXYZ"; // An access code.
 const KEYS = [..."123456789"];
 
@@ -85,6 +85,13 @@ const KINDS = {
     show: (typed) => typed.replace(/(.{4})(?=.)/g, "$1-"),
     value: (typed) => typed,
     isComplete: (typed) => typed.length === VOUCHER_DIGITS,
+  },
+  // 412, or 2-412 at a register that has replaced another.
+  receipt: {
+    press: (typed, key) => (key === "." ? typed : typed + key).slice(0, RECEIPT_CHARS),
+    show: (typed) => typed,
+    value: (typed) => typed,
+    isComplete: (typed) => /^(\d+-)?\d+$/.test(typed),
   },
   date: masked("____-__-__", (date) => Boolean(new Date(`${date}T00:00Z`).toJSON()?.startsWith(date))),
   time: masked("__:__", (time) => /^([01]\d|2[0-3]):[0-5]\d$/.test(time)),
@@ -188,7 +195,7 @@ export class Desk {
 
   drawKeypad(kind) {
     const letters = kind === "wristband" ? [..."abcdef"] : [];
-    const point = kind && kind !== "amount" ? "" : this.decimals ? "." : "00";
+    const point = { amount: this.decimals ? "." : "00", receipt: "-" }[kind ?? "amount"] ?? "";
     const keys = kind === "code" ? ["0", ...KEYS, ...CODE_LETTERS, "⌫"] : [...KEYS, ...letters, point, "0", "⌫"];
     query(".keypad").classList.toggle("alphabet", kind === "code");
     query(".keypad").classList.toggle("letters", letters.length > 0);

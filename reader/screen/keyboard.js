@@ -6,6 +6,7 @@ const TYPABLE = {
   wristband: /^[0-9a-f-]{0,19}$/i,
   code: /^[0-9a-z-]{0,11}$/i,
   voucher: /^[0-9-]*$/,
+  receipt: /^([0-9]{1,3}-)?[0-9]{0,7}$/,
   date: /^[0-9./-]{0,10}$/,
   time: /^[0-9.:]{0,5}$/,
 };
@@ -60,6 +61,7 @@ export function watchKeyboard(app) {
     if (types && /^[0-9.,]$/.test(key)) type(key.replace(",", "."));
     else if (types && desk.side?.is === "wristband" && /^[a-f]$/i.test(key)) type(key.toLowerCase());
     else if (types && desk.side?.is === "code" && /^[a-z]$/i.test(key)) type(key.toUpperCase());
+    else if (types && desk.side?.is === "receipt" && key === "-") type(key);
     else if (types && key === "Backspace") type("⌫");
     else if (key === "Escape" && desk.isOpen) desk.leave();
     else if (key === "Escape" && app.isOwn && app.state.choices.includes("cancel")) app.do("cancel");

@@ -194,7 +194,7 @@ async function tablets(app, payload) {
   ]);
 }
 
-// List recent sales to show, print or refund.
+// List recent sales to show, print or refund. Older ones are found by their number.
 async function receipts(app) {
   const { desk } = app, sold = await fetchJson("/receipts") ?? [], labels = TEXTS.receipts;
   const productOf = (line) => (line.is_return ? TEXTS.back(line.name || labels.amount) : line.name || labels.amount);
@@ -209,9 +209,19 @@ async function receipts(app) {
       })),
     ]),
   ], { wide: true });
-  desk.menu(sold.length ? TEXTS.menu.receipts : labels.none, () => sold.map((sale) => ({
+  const find = (title) => desk.ask(title, "receipt", TEXTS.ok, async (number) => {
+    desk.menu(labels.searching, () => []);
+    const waiting = desk.side, found = await fetchJson(`/receipts?number=${number}`);
+    if (desk.side !== waiting) return; // Staff have gone on to serve somebody else.
+    desk.leave();
+    if (found?.sale) open(found.sale)();
+    else find(found?.problem ?? labels.failed);
+  });
+  const recent = sold.map((sale) => ({
     name: sale.lines.map(nameOf).join(", "),
     data: `${sale.clock}  ${money(sale.total_minor)}${sale.gives_back ? ` ${labels.givenBack}` : ""}`,
     act: open(sale),
-  })), { wide: true });
+  }));
+  const search = { name: labels.find, act: () => find(labels.number) };
+  desk.menu(sold.length ? TEXTS.menu.receipts : labels.none, () => (sold.length ? [search, ...recent] : []), { wide: true });
 }

@@ -163,6 +163,12 @@ class PageInfo:
         """The last sales of this register, newest first."""
         return await self._scan_sales(lambda sales: list(starmap(self._summarise, islice(sales, RECEIPTS_SHOWN))))
 
+    async def find_receipt(self, receipt_id: str) -> ReceiptSummary:
+        """Search all of this register's sales, in a thread. Raises `LocalError`."""
+        await self._device.precedence.yield_to_tap()
+        recorded = await self._register.find_receipt(receipt_id)
+        return self._summarise(recorded.entry, recorded.sale)
+
     def _summarise(self, entry: Entry, sale: SaleBody) -> ReceiptSummary:
         lines, goods = [], Counter(line.product for line in sale.order.lines if line.kind is LineKind.GOODS)
         for line in sale.order.lines:

@@ -40,9 +40,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from mesh.errors import PeerError
+from mesh.errors import LocalError, PeerError
 from mesh.limits import SCREEN_NUMBER_DIGITS_MAX
-from mesh.messages import adapt
+from mesh.messages import adapt, capitalise, message_of, with_full_stop
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.web.http import Request, Response
 from mesh.web.pages import SHARED_FILES, error_response
@@ -318,6 +318,15 @@ def encode_about(about: RegisterInfo) -> str:
 
 def encode_receipts(receipts: Sequence[ReceiptSummary]) -> str:
     return json.dumps([receipt.fields() for receipt in receipts], ensure_ascii=False)
+
+
+def encode_found_receipt(receipt: ReceiptSummary) -> str:
+    return json.dumps({"sale": receipt.fields()}, ensure_ascii=False)
+
+
+def encode_problem(error: LocalError, translate: Callable[[str], str]) -> str:
+    message = capitalise(with_full_stop(message_of(error)))
+    return json.dumps({"problem": translate(adapt(message, Situation.ON_PAGE))}, ensure_ascii=False)
 
 
 def catalogue_id(catalogue: Catalogue | None) -> str:

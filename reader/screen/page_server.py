@@ -28,7 +28,7 @@ from mesh.shell.net.listeners import open_listeners
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.output import log_to_stderr
 from mesh.web.access import is_same_token, load_or_create_token, new_token
-from mesh.web.connection_limit import ConnectionLimit
+from mesh.web.connection_limit import ConnectionLimit, Slot
 from mesh.web.http import JSON, ProtocolSwitch, Request, Response, serve_connection
 from mesh.web.pages import PAGE_HEADERS, SHARED_FILES, error_response, load_files
 from reader.display.translation import ENGLISH, Translator
@@ -141,20 +141,20 @@ class PageServer:
                 pass  # Any local process can send garbage here, which is not worth reporting to staff.
 
     async def _serve(self, stream: trio.abc.Stream) -> None:
-        respond = partial(self._respond, stream)
         async with stream:
             with self._unauthenticated.slot(limits.SCREEN_REQUEST_S_MAX) as slot:
+                respond = partial(self._respond, stream, slot)
                 run_websocket = await serve_connection(
                     stream, respond, error_response, body_bytes_max=limits.SCREEN_COMMAND_BYTES_MAX, slot=slot
                 )
             if run_websocket is not None:
                 await run_websocket()
 
-    async def _respond(self, stream: trio.abc.Stream, request: Request) -> Response | ProtocolSwitch:
+    async def _respond(self, stream: trio.abc.Stream, slot: Slot, request: Request) -> Response | ProtocolSwitch:
         if (rejection := page_protocol.check_request(request, self._endpoint.hosts, self._endpoint.scheme)) is not None:
             return rejection
         if request.path in page_protocol.JSON_PATHS:
-            return await self._respond_with_json(request)
+            return await self._respond_with_json(slot, request)
         if request.path != page_protocol.LIVE_PATH:
             return self._files[request.path]
         socket = WSConnection(ConnectionType.SERVER)
@@ -165,7 +165,7 @@ class PageServer:
             return error_response(HTTPStatus.BAD_REQUEST, "invalid WebSocket handshake")
         return ProtocolSwitch(partial(self._serve_websocket, stream, socket, request))
 
-    async def _respond_with_json(self, request: Request) -> Response:
+    async def _respond_with_json(self, slot: Slot, request: Request) -> Response:
         info, tablet = self._info, self._endpoint.identify(page_protocol.request_key(request))
         if request.path == page_protocol.PRICES_PATH:
             text = page_protocol.encode_prices(None) if info is None else page_protocol.encode_prices(*info.prices())
@@ -180,9 +180,18 @@ class PageServer:
             text = page_protocol.encode_about(replace(about, tablets=self._tablets is not None))
         elif request.path == page_protocol.DRAWER_PATH:
             text = page_protocol.encode_drawer(*await info.expected_cash())
+        elif "number" in request.query:
+            slot.extend(limits.SCREEN_SEARCH_S_MAX)
+            text = await self._find_receipt(info, request.query["number"])
         else:
             text = page_protocol.encode_receipts(await info.receipts())
         return Response(HTTPStatus.OK, JSON, text.encode("utf-8"), headers=PAGE_HEADERS)
+
+    async def _find_receipt(self, info: PageInfo, receipt_id: str) -> str:
+        try:
+            return page_protocol.encode_found_receipt(await info.find_receipt(receipt_id))
+        except LocalError as error:
+            return page_protocol.encode_problem(error, self._translate)
 
     async def _manage_tablets(self, command: bytes, screen: str) -> Response:
         """List the paired tablets, after an optional command: `in` creates a QR code, and `out 3` unpairs tablet 3."""

@@ -166,6 +166,10 @@ export const TEXTS = {
   },
   receipts: {
     none: _("No sales yet"),
+    find: _("Find by number"),
+    number: _("Receipt number"),
+    searching: _("Searching"),
+    failed: _("The reader did not respond. Enter the receipt number again."),
     show: _("Show receipt"),
     print: _("Print"),
     all: _("Refund all"),

@@ -146,6 +146,14 @@ def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> Non
 
 
 def refund_one_line(staff: Fingers) -> None:
+    staff.touch(Button.MORE, "Receipts", "Find by number")
+    staff.type("999")
+    staff.touch("OK")
+    staff.reads("Receipt 999 was not found at this register.")
+    staff.type("1")
+    staff.touch("OK")
+    staff.reads("Receipt 1, ")
+    staff.touch("Back")
     staff.touch(Button.MORE, "Receipts", "2 Drink 2, 2 Cup, 1 Cup back", "Refund 1 Drink 2")
     staff.reads("It was paid in cash.")
     expire_panels()
