@@ -11,7 +11,7 @@ from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.claims import Fetched, Imported
 from mesh.office.payouts.contacts import Contact
 from mesh.office.payouts.holds import ClaimHold
-from mesh.office.payouts.payee import Payee, format_iban
+from mesh.office.payouts.payee import Payee, format_iban, mask_account
 from mesh.office.payouts.printed_codes import CodeImport
 from mesh.office.payouts.runs import short_id
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
@@ -28,7 +28,6 @@ from mesh.payments.views.wristbands.replacements import current_replacements
 CODES_REMOVED: Final = "Removed the printed codes. Tills show the guest page's QR code again."
 _CONTACT_COLUMNS: Final = ("claim", "wristband", "email", "account_holder", "amount", "currency", "reason")
 _ROWS_SHOWN_MAX: Final = 50
-_DIGITS_SHOWN: Final = 4
 
 
 def fetched_text(fetched: Fetched) -> str:
@@ -121,7 +120,7 @@ def claim_documents(views: DeviceViews, claims: Iterable[StoredClaim], *, show_a
                 status = STATE_LABELS[own[-1].state] if own else "open"
             if status == "open" and stored.decision is Decision.CHOSEN and current_replacements(views.cards, wristband):
                 status = "chosen"  # Its copy shows how far the payment has got.
-            shown = payee and (format_iban(payee.account) if show_accounts else f"...{payee.account[-_DIGITS_SHOWN:]}")
+            shown = payee and (format_iban(payee.account) if show_accounts else mask_account(payee.account))
             yield {
                 "claim": claim.id.hex(),
                 **wristband_fields(wristband),

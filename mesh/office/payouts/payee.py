@@ -153,6 +153,11 @@ def parse_email(text: str) -> str:
     return email
 
 
+def mask_account(account: str) -> str:
+    """Return an account as pages and commands show it by default: only its last four characters."""
+    return f"...{account[-4:]}"
+
+
 def format_iban(account: str) -> str:
     """Group an IBAN's characters in fours. Any other account number keeps its own separators."""
     if not _IBAN_START.match(account):
