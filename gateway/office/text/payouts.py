@@ -8,6 +8,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
+from gateway.office.text.claim_checks import check_fields, check_lines
 from mesh.core.text import format_count
 from mesh.messages import capitalise
 from mesh.office.payouts.claim_store import payer_values
@@ -143,6 +144,7 @@ def plan_lines(plan: Plan) -> Iterator[str]:
     return join_sections(
         format_section("To pay", totals_lines(amounts, plan.currency)) if amounts else [f"{no_payments_text(plan)}."],
         limit_lines(plan),
+        check_lines(plan.checks, plan.currency),
         held_lines("Held back", plan.held, plan.currency),
         [empty] if plan.nothing_due else [],
     )
@@ -185,6 +187,7 @@ def plan_document(plan: Plan, run_ids: Sequence[bytes] = ()) -> Document:
         "held_back": list(map(held_fields, plan.held)),
         "nothing_due": plan.nothing_due,
         "obstacles": list(plan.obstacles),
+        **check_fields(plan.checks),
     }
 
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.kinds import Kind, Lane
 from mesh.core.text import format_list
 from mesh.office.payouts.bank_files import SEPA_CURRENCY
 from mesh.office.payouts.claim import Claim
+from mesh.office.payouts.claim_checks import ClaimChecks
 from mesh.office.payouts.holds import HeldBack, HoldFinder
 from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.payouts.selection import StoredClaim, current_claims
@@ -55,6 +56,7 @@ class Plan:
     """Why the run cannot be signed yet, each with its remedy."""
     deferred: Sequence[Payment] = ()
     """What a limit leaves for the next run."""
+    checks: ClaimChecks = field(default_factory=ClaimChecks)
 
     @property
     def payments(self) -> list[Payment]:
