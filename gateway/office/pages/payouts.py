@@ -15,6 +15,7 @@ from gateway.office.payout_connections import connect_office
 from gateway.office.payout_steps import claims_in_no_run, payout_steps
 from gateway.office.text import bank_outcomes
 from gateway.office.text import payouts as reports
+from gateway.office.text.claim_checks import describe_checks
 from mesh.core.text import format_count
 from mesh.errors import LocalError, StorageError
 from mesh.limits import STATEMENT_BYTES_MAX
@@ -115,7 +116,8 @@ def run(form: Submission) -> Done | Page:
 
     def show(plan: Plan) -> dict[str, Any]:
         texts = {"limit_lines": reports.limit_lines(plan), "no_payments": reports.no_payments_text(plan)}
-        return context | texts | {"plan": reports.plan_document(plan)}
+        checks = describe_checks(plan.checks, plan.currency)
+        return context | texts | {"plan": reports.plan_document(plan), "checks": checks}
 
     def review(plan: Plan) -> bool:
         if can_sign := bool(plan.runs) and not plan.obstacles:

@@ -19,6 +19,7 @@ from mesh.errors import LocalError
 from mesh.messages import with_full_stop
 from mesh.office.backup import LAST_EXPORT_FILE
 from mesh.office.manager import append_entries, as_manager, manager_holdings
+from mesh.office.payouts.claim_checks import Transfer, check_claims
 from mesh.office.payouts.claim_store import ClaimStore
 from mesh.office.payouts.claims import Fetched, open_claims
 from mesh.office.payouts.earlier_runs import ask_about_payments_by_hand, check_earlier_runs, recovery_logs
@@ -84,11 +85,13 @@ class DirectoryOffice:
             with self.holdings() as holdings:
                 stored = claims.store.load()
                 posted = assume_posted(holdings, {one.claim.wristband for one in stored}) if allow_missing_taps else []
-                plan = plan_run(holdings, stored, allow_missing_taps=allow_missing_taps)
+                unlimited = plan_run(holdings, stored, allow_missing_taps=allow_missing_taps)
+                plan = apply_limits(unlimited, limits)
+                transfers = (Transfer(payment.claim, payment.payable.amount_minor) for payment in plan.payments)
+                plan = replace(plan, checks=check_claims(holdings, stored, transfers))
             del holdings  # Signing loads the views again.
             if claims.page is not None:
-                claims.page.send_holds(encode_holds(plan, stored))
-        plan = apply_limits(plan, limits)
+                claims.page.send_holds(encode_holds(unlimited, stored))
         plan = replace(plan, obstacles=[*restore_obstacles(self.venue), *plan.obstacles])
         if not (review(plan) and plan.runs):
             return plan, []
