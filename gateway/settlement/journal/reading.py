@@ -13,9 +13,8 @@ from gateway.settlement.reports.takings_report import stored_takings
 from mesh.errors import StorageError
 from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.office.payouts.claims import open_claims
-from mesh.office.payouts.holds import ClaimHold
-from mesh.office.payouts.planning import plan_run
 from mesh.office.payouts.selection import StoredClaim
+from mesh.office.payouts.unpaid import find_unpaid
 from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import WHOLE_EVENT, with_nights
@@ -38,12 +37,7 @@ def add_claims(journal: EventJournal, holdings: Holdings, claims: Sequence[Store
     """Count the claimed wristbands that may be due something, also if their balance has expired."""
     if claims is None:
         return journal
-    if not claims:  # Even an empty run may search every wristband for obstacles.
-        return replace(journal, unanswered_claims=0)
-    plan = plan_run(holdings, claims)
-    payable = {payment.claim.wristband for payment in plan.payments}
-    waiting = {held.wristband for held in plan.held if held.amount_minor or ClaimHold.UNKNOWN_WRISTBAND in held.reasons}
-    return replace(journal, unanswered_claims=len(payable | waiting))
+    return replace(journal, unanswered_claims=len(find_unpaid(holdings, claims)))
 
 
 def read_unpaid_claims(venue: Path, payouts: PayoutTotals, index: dict[bytes, bytes]) -> list[StoredClaim] | None:
