@@ -40,7 +40,7 @@ SHARED_ROUTES: Final = {
         *("GET /lists/person", "POST /lists/person", "POST /lists/staff", "GET /lists/staff.csv"),
         *("GET /cases/proof", "POST /cases/resolve", "POST /cases/charge", "POST /wristbands/refund"),
         *("POST /backends/retry", "POST /backends/remove"),
-        *("POST /wristbands/unblock", "POST /confirm", "GET /changes"),
+        *("POST /wristbands/unblock", "POST /wristbands/release", "POST /confirm", "GET /changes"),
     },
 }
 """Every other route is the organiser's alone. List none that signs with the root key, or that reveals keys, join codes,

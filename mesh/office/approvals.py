@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -10,7 +11,9 @@ from mesh.errors import LocalError
 from mesh.office.manager import open_manager
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.approval import Approval
+from mesh.payments.remedies import Refusal, ShowDevices
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.ticket_tills import lost_tills
 from mesh.payments.views.wristbands.number import find_wristband
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, find_device, open_authority
 
@@ -19,6 +22,8 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, find_device, open
 class OpenApproval:
     approval: Approval
     device_name: str
+    is_at_lost_till: bool
+    """True if a till may have paid it out in cash, and will never say so. A thief's payout would not count."""
 
 
 def find_open_approvals(views: DeviceViews, number: str | None = None) -> list[OpenApproval]:
@@ -27,7 +32,9 @@ def find_open_approvals(views: DeviceViews, number: str | None = None) -> list[O
         approvals = views.approvals.all_open()
     else:
         approvals = views.approvals.open(find_wristband(number, views.cards.cards()))
-    return [OpenApproval(approval, _device_name(views, approval)) for approval in approvals]
+    tills = lost_tills(views) if approvals else []
+    lost = {key_id(till.log_key) for till in tills if not views.returns.is_missing(till.serial)}
+    return [OpenApproval(approval, _device_name(views, approval), approval.device in lost) for approval in approvals]
 
 
 def _device_name(views: DeviceViews, approval: Approval) -> str:
@@ -39,7 +46,13 @@ async def list_approvals(venue: Path) -> list[OpenApproval]:
         return find_open_approvals(device.views)
 
 
-async def release_approvals(venue: Path, number: str | None, device_name: str | None = None) -> list[OpenApproval]:
+async def release_approvals(
+    venue: Path,
+    number: str | None,
+    device_name: str | None = None,
+    *,
+    review: Callable[[Sequence[OpenApproval]], None] = lambda found: None,
+) -> list[OpenApproval]:
     """Sign a release of each open approval of a wristband or a device, and return them. Raises `LocalError`."""
     async with open_manager(venue) as device:
         if device.certificate.serial in device.trust.revocations:
@@ -48,8 +61,12 @@ async def release_approvals(venue: Path, number: str | None, device_name: str | 
         if device_name is not None:
             named = find_device(open_authority(venue / AUTHORITY_DIRECTORY), device_name)
             if not named:
-                raise LocalError(f"no device is named {device_name!r}. 'tapmesh venue show' lists the devices")
+                raise Refusal(
+                    f"no device is named {device_name!r}", ShowDevices().phrase(". '{}' lists the devices", "")
+                )
             found = [one for one in found if one.approval.device in {key_id(holder.log_key) for holder in named}]
+        if found:
+            review(found)
         for one in found:
             await device.append(Lane.CONTROL, Kind.APPROVAL_RELEASE, one.approval.encode_release())
         return found

@@ -202,6 +202,10 @@ class CorrectAmount(Remedy):
     words, action = "adjust correct", "make a correction"
 
 
+class ReleaseMoney(Remedy):
+    words, action = "venue release", "release the money"
+
+
 class CloseFor(Remedy):
     words, action = "night close-for", "close the night for it"
 
@@ -224,6 +228,10 @@ class FetchClaims(Remedy):
 
 class ListClaims(Remedy):
     words, action = "payouts claims", "see the claims"
+
+
+class EraseClaims(Remedy):
+    words, action = "payouts erase --all", "erase the claims"
 
 
 class SetPayer(Remedy):

@@ -216,7 +216,7 @@ def above_ledger_balance(operation: Operation, balance: str, *, omits_sales: boo
 def reserved_elsewhere(reserved: str) -> DeclineText:
     staff = _("Try again later, or ask a manager: {amount} of the balance is reserved for an unfinished order.")
     attendee = _("{amount} of your balance is reserved for an unfinished order. Please ask at the office.")
-    remedy = "a manager can release it: see 'tapmesh venue approvals'"
+    remedy = "a manager can release it on the wristband's page in the office, or see 'tapmesh venue approvals'"
     return DeclineText(staff.format(amount=reserved), attendee.format(amount=reserved), remedy)
 
 

@@ -22,8 +22,8 @@ from tests.support.deadline import DEADLINE_S
 COMMAND_ONLY = (
     "board setup|cases credit-top-up|device load|doctor|fiscal status|gateway (dead-letters|resend)|"
     "guest-page run|log |office|"
-    "payouts (confirm|erase|cancel .*--not-submitted)|plan|settlement (show|summary)|status|traders verify|"
-    "venue (release|revoke --(list|help|exclude-payouts))|wristband personalise|join CODE|reader open"
+    "payouts (confirm|cancel .*--not-submitted)|plan|settlement (show|summary)|status|traders verify|"
+    "venue revoke --(list|help|exclude-payouts)|wristband personalise|join CODE|reader open"
 )
 """What the office cannot do. Every page that a test opens is checked for any other command."""
 JARGON = re.compile(r"\b([Bb]ranch|[Rr]eissu|(of|from) \d+ bars?\b(?! night)|(?<![.\d])(?<!JPY )\d+ (other )?bars\b)")

@@ -9,6 +9,7 @@ from typing import Final
 import click
 
 from gateway.office.text import claims as reports
+from gateway.office.text.erasure import erased_lines, preview_lines
 from mesh.commands.inspection import print_json
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
 from mesh.commands.options import FILE, decimal_comma_option, json_option, option_group, out_option, venue_option
@@ -17,6 +18,7 @@ from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
 from mesh.limits import CLAIM_LIST_BYTES_MAX
 from mesh.office.payouts.claims import fetch_claims, list_contacts, open_with_views
+from mesh.office.payouts.erasure import ErasureRequest, erase_claims
 from mesh.office.payouts.selection import ClaimStatus, by_wristband
 from mesh.payments.formatting.table import format_table
 from mesh.payments.views.wristbands.number import find_wristband
@@ -150,6 +152,7 @@ def contacts(venue: Path, out: Path, *, decimal_comma: bool) -> None:
     help="Erase the claims whose last payout was exported before this day.",
 )
 @click.option("--all", "everything", is_flag=True, help="Erase every claim, also unpaid ones.")
+@click.option("--dry-run", is_flag=True, help="Only show what would be erased, and which claims are unpaid.")
 @page_options
 def erase(
     numbers: tuple[str, ...],
@@ -158,11 +161,13 @@ def erase(
     page: str | None,
     *,
     everything: bool,
+    dry_run: bool,
     no_page: bool,
 ) -> None:
     """Delete claims and their bank details, at the office and on the guest page.
 
     Balances and payouts do not change. A run whose claims are erased cannot be exported again, so keep its files.
+    Wait until no transfer can come back, which is about three months after the last one.
     """
     if [bool(numbers), paid_before is not None, everything].count(True) != 1:
         raise click.UsageError("give either wristband numbers, --paid-before or --all; nothing was erased")
@@ -170,7 +175,6 @@ def erase(
         before_ms = None if paid_before is None else int(paid_before.timestamp() * 1000)
     except (ValueError, OverflowError, OSError) as error:
         raise click.BadParameter("the date is out of range", param_hint="--paid-before") from error
-    with open_with_views(venue, page, use_page=not no_page) as (claims, views):
-        count = claims.erase(views, numbers or None, before_ms)
-        place = "at the office" + (" and on the guest page" if claims.page else "")
-    echo(f"Erased {format_count(count, 'claim')} {place}. Backups, imported lists and bank files are not affected.")
+    request = ErasureRequest(numbers, before_ms)
+    erasure = erase_claims(venue, request, lambda preview: not dry_run, page, use_page=not no_page)
+    echo_lines([*preview_lines(erasure), "Preview: nothing was erased."] if dry_run else erased_lines(erasure))

@@ -8,6 +8,7 @@ from functools import partial
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.closing import chosen_night
 from gateway.office.pages.open_items import SETTLE_FIRST
+from gateway.office.pages.reservations import describe_reservations
 from gateway.office.text.adjustments import manual_adjustments, plan_notes, plan_tables, summarise_adjustments
 from mesh.core.kinds import SELLING
 from mesh.office.adjustments.expiry import expire_balances, plan_restoration
@@ -35,6 +36,7 @@ def adjustments(visit: Visit) -> Page:
             expired_minor=replica.report.adjusted.expired_minor,
             manual=manual_adjustments(listed),
             registers={one.fingerprint: listed.labels[one.serial] for one in registers},
+            reservations=describe_reservations(views),
         )
 
 

@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 from collections import Counter
+from datetime import datetime, time
 from typing import Final
 
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
+from gateway.office.pages.payouts import parse_day
 from gateway.office.text import claims as reports
+from gateway.office.text.erasure import erased_lines, preview_lines
+from mesh.core.text import format_count
+from mesh.errors import LocalError
 from mesh.limits import CLAIM_LIST_BYTES_MAX, CODE_LIST_BYTES_MAX
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.claims import Imported, fetch_claims, list_contacts, open_claims, open_with_views
+from mesh.office.payouts.erasure import Erasure, ErasureRequest, erase_claims
 from mesh.office.payouts.holds import awaits_owner
 from mesh.office.payouts.payee import format_iban
 from mesh.office.payouts.printed_codes import CodeImport, check_sample, import_codes, remove_codes
@@ -54,17 +60,28 @@ def import_claims(form: Submission) -> Done:
 
 @routes.action("/payouts/claims", "Reading the claims")
 def list_claims(form: Submission) -> Page:
-    digits = "".join(filter(str.isalnum, form.text("number"))).lower()
+    digits, ending = _alphanumeric(form.text("number")), _alphanumeric(form.text("account"))
     with open_with_views(form.venue, use_page=False) as (claims, views):
         stored = [one for one in claims.store.load() if one.claim.wristband.hex().startswith(digits)]
         listed = list(reports.claim_documents(views, stored, show_accounts=form.flag("show_accounts")))
         unconfirmed = {entry.claim.id.hex() for entry in stored if awaits_owner(views, entry)}
+    if ending:  # A status depends on the wristband's other claims, so those are left out only now.
+        matching = {entry.claim.id.hex() for entry in stored if _account_ends_with(entry.claim, ending)}
+        listed = [claim for claim in listed if claim["claim"] in matching]
     for claim in listed:
         if claim["status"] == "open" and claim["claim"] in unconfirmed:
             claim["status"] = _HELD_AS_LOST
     listed.sort(key=lambda claim: claim["status"] not in _UNDECIDED)
     counts = Counter(claim["status"] for claim in listed)
     return Page("claims.html", claims=listed[:_ROWS_SHOWN_MAX], counts=counts, search=form.data, undecided=_UNDECIDED)
+
+
+def _alphanumeric(text: str) -> str:
+    return "".join(filter(str.isalnum, text)).lower()
+
+
+def _account_ends_with(claim: Claim, ending: str) -> bool:
+    return claim.payee is not None and _alphanumeric(claim.payee.account).endswith(ending)
 
 
 @routes.action("/payouts/decide", "Recording the decision")
@@ -92,6 +109,28 @@ def decide(form: Submission) -> Done:
 def contacts(form: Submission) -> Download:
     content = reports.contacts_csv(*list_contacts(form.venue), decimal_comma=form.flag("decimal_comma"))
     return Download("contacts.csv", "text/csv; charset=utf-8", content)
+
+
+@routes.action("/payouts/erase", "Erasing claims")
+def erase(form: Submission) -> Done:
+    def review(erasure: Erasure) -> bool:
+        if erasure.claims:
+            button = f"Erase {format_count(len(erasure.claims), 'claim')}"
+            form.confirm("text_preview.html", button=button, title=f"{button}?", lines=list(preview_lines(erasure)))
+        return True
+
+    numbers = [form.text("number")] if form.text("number") else []
+    request = ErasureRequest(numbers, _start_of_day_ms(form.text("paid_before")), keep_unpaid=not form.flag("unpaid"))
+    return Done(*erased_lines(erase_claims(form.venue, request, review, use_page=not form.flag("no_page"))))
+
+
+def _start_of_day_ms(text: str) -> int | None:
+    if (day := parse_day(text)) is None:
+        return None
+    try:
+        return int(datetime.combine(day, time.min).timestamp() * 1000)
+    except (ValueError, OverflowError, OSError) as error:
+        raise LocalError(f"the date {text} is out of range. Nothing was erased") from error
 
 
 @routes.page("/devices/codes")

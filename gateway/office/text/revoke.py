@@ -27,7 +27,7 @@ from mesh.payments.formatting.labels import (
     operation_label,
     total_label,
 )
-from mesh.payments.remedies import Caution, ListCases, Publish, advise, option
+from mesh.payments.remedies import Caution, ListCases, Publish, ReleaseMoney, advise, option
 from mesh.payments.views.membership.returns import may_have_mac_key
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
@@ -171,7 +171,7 @@ def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
         reserved = [f"{wristband_number(one.card)} ({money(one.amount_minor)})" for one in effect.approvals]
         listed = format_list(reserved, _ITEMS_SHOWN_MAX)
         yield f"Still reserved for orders that this device may have completed: {listed}."
-        yield "If it did not, release the money: see 'tapmesh venue release --help'."
+        yield advise("If it did not, release the money", ReleaseMoney().phrase(": see '{} --help'.", "."))
     changes = sorted(effect.balance_changes.items(), key=lambda item: (item[1], item[0]))
     if not changes:
         yield "No transaction that this office knows of is affected."

@@ -1,4 +1,4 @@
-"""What the office does with its store of claims: fetch, import, choose, reject and erase them, and set the payer."""
+"""What the office does with its store of claims: fetch, import, choose and reject them, and set the payer."""
 
 from __future__ import annotations
 
@@ -36,7 +36,6 @@ from mesh.payments.remedies import ListClaims, SetGuestPage, advise
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.payments.views.wristbands.replacements import current_replacements
 from mesh.progress import track
@@ -246,30 +245,6 @@ class Claims:
             self.page.erase_claims(unpaid)
             self.store.withdraw(unpaid)
 
-    @page_errors("Nothing was erased at the office")
-    def erase(self, views: DeviceViews, numbers: Collection[str] | None, paid_before_ms: int | None = None) -> int:
-        """Delete all claims of these wristbands, or of all if None, here and on the page. Return their number.
-
-        With `paid_before_ms`, only wristbands whose last payout was released before that time are affected.
-        """
-        fetched, groups, payouts = self.fetch(), by_wristband(self.store.load()), views.cards.payouts
-        known = {*groups, *views.cards.known_cards()}
-        cards = list(groups) if numbers is None else [find_wristband(number, known) for number in numbers]
-        if paid_before_ms is not None:
-            cards = [card for card in cards if _was_paid_before(views, card, paid_before_ms)]
-        for card in cards:
-            for payout in (one for one in payouts.of(card) if one.state is PayoutState.PENDING):
-                raise PayoutRefused(
-                    f"run {short_id(payout.body.run)} still needs the claim for wristband {wristband_number(card)}. "
-                    "Export or cancel the run first. Nothing was erased"
-                )
-        ids = {one.claim.id for card in cards for one in groups.get(card, ())}
-        ids.update(fetched.unreadable if numbers is None and paid_before_ms is None else ())
-        if self.page:
-            self.page.erase_claims(sorted(ids))  # First, or the next fetch would bring them back.
-        self.store.erase(ids)
-        return len(ids)
-
 
 def _returned_claims(views: DeviceViews, wristband: bytes) -> set[bytes]:
     return {payout.body.claim for payout in views.cards.payouts.of(wristband) if payout.state is PayoutState.RETURNED}
@@ -283,11 +258,6 @@ def _was_paid_for_another(views: DeviceViews, claim: Claim) -> bool:
     payouts = views.cards.payouts.of(claim.wristband)
     paid = {payout.body.claim for payout in payouts if payout.state is PayoutState.RELEASED}
     return bool(paid) and claim.id not in paid and views.cards.account(claim.wristband).balance_minor <= 0
-
-
-def _was_paid_before(views: DeviceViews, card: bytes, time_ms: int) -> bool:
-    payouts = [payout for payout in views.cards.payouts.of(card) if payout.state is not PayoutState.CANCELLED]
-    return bool(payouts) and payouts[-1].state is PayoutState.RELEASED and payouts[-1].changed_ms < time_ms
 
 
 @contextmanager

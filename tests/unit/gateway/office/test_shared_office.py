@@ -35,7 +35,7 @@ HELP_DESK = (
     VIEWER | routes("GET", "/ /wristbands /cases /cases/show /backends /job") | routes("POST", "/wristbands/block")
 )
 MANAGER = HELP_DESK | routes("GET", "/lists/product /lists/person /lists/staff.csv /cases/proof /changes")
-MANAGER |= routes("POST", "/wristbands/unblock")
+MANAGER |= routes("POST", "/wristbands/unblock /wristbands/release")
 MANAGER |= routes("POST", "/lists/product /lists/prices /lists/person /lists/staff /lists/stock")
 MANAGER |= routes("POST", "/cases/resolve /cases/charge /wristbands/refund /backends/retry /backends/remove /confirm")
 ALLOWED = {"viewer": VIEWER, "help_desk": HELP_DESK, "manager": MANAGER}
