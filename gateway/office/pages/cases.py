@@ -110,6 +110,7 @@ def _read_state(replica: Replica, card: bytes) -> Fields:
         "carried": [(wristband_number(one.other), one.amount_minor) for one in account.carried],
         "is_blocked": bool(blocking_conflicts(account)),
         "loss": describe_block(replica.holdings.views, card),
+        "has_reservation": bool(replica.holdings.views.approvals.open(card)),
     }
 
 
