@@ -14,7 +14,10 @@ from gateway.office.backup_status import overdue_reason
 from gateway.office.bank_debits import debit_warnings
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.text import FINISHED, journal_caveats, journal_verdict
+from mesh.errors import StorageError
 from mesh.messages import sentences
+from mesh.office.payouts.claim_store import CLAIMS_FILE
+from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.runs import Run
 from mesh.payments.formatting.night import night_title
@@ -82,6 +85,17 @@ class ClosingState:
     @cached_property
     def debit_warnings(self) -> list[str]:
         return list(debit_warnings(self.venue, self.views, self._cached_runs))
+
+    @cached_property
+    def has_claims(self) -> bool:
+        """True while the office stores any guest's personal data."""
+        if not (self.venue / CLAIMS_FILE).exists():
+            return False
+        try:
+            with open_claims(self.venue) as claims:
+                return bool(claims.store.ids())
+        except StorageError:
+            return False  # The payouts page reports the damage.
 
     @cached_property
     def overdue_backup(self) -> str | None:

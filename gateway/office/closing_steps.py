@@ -16,8 +16,13 @@ from gateway.settlement.journal.entries import EventJournal
 from mesh.messages import capitalise, sentences
 from mesh.office.closing.open_items import Risk
 from mesh.payments.formatting.night import night_title
+from mesh.payments.remedies import EraseClaims, advise
 
 _NOT_YET: Final = Step(Status.WAITING, "")
+_ERASE_CLAIMS: Final = advise(
+    "When no transfer can come back, in about three months, erase the claims' personal data",
+    EraseClaims().phrase(" with '{}'.", "."),
+)
 
 
 def _close_bars(state: ClosingState) -> Step:
@@ -103,7 +108,8 @@ def _pay_guests(state: ClosingState) -> Step:
         return _NOT_YET
     if _may_owe_guests(journal):
         return Step(Status.CHECK, "Later claims, and any that were held back, need another run.")
-    return Step(Status.DONE, "Nothing is owed, once the bank has paid any exported files.")
+    paid = "Nothing is owed, once the bank has paid any exported files."
+    return Step(Status.DONE, sentences(paid, _ERASE_CLAIMS if state.has_claims else ""))
 
 
 def _unpaid_guests(state: ClosingState) -> str | None:

@@ -185,3 +185,22 @@ def test_file_of_the_same_name_elsewhere_does_not_vouch_for_an_outdated_download
         page = browser.get("/closing").text
     assert f"{event.directory.resolve() / 'night-1.zip'} has every sale" in page
     assert "Download night-1.zip (out of date)" in page
+
+
+def test_last_steps_offer_to_erase_the_claims_and_erasing_leaves_the_event_finished(event):
+    event.command("night", "end-event")
+    event.command("adjust", "totals", "--cash", "200", "--card", "0")
+    event.claim()
+    assert "erase" not in json.dumps(progress(event)["steps"])
+    event.command("adjust", "paid", event.number, "200", "--note", "transfer")
+    archive(event)
+    back_up(event)
+    before = progress(event)
+    assert before["finished"] and "tapmesh payouts erase --all" in json.dumps(before["steps"])
+    with running_office(event.home) as browser:
+        assert "/payouts#erase" in browser.get("/closing").links
+        preview = browser.submit(browser.get("/payouts"), "/payouts/erase")
+        assert "Erased 1 claim at the office." in browser.confirm(preview).text
+        assert "/payouts#erase" not in browser.get("/closing").links
+    after = progress(event)
+    assert (after["verdict"], after["statuses"]) == (before["verdict"], before["statuses"])
