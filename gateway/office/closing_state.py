@@ -72,11 +72,14 @@ class ClosingState:
         return self.awaited_night is None and self.report.is_complete
 
     @cached_property
+    def books(self) -> EventJournal | None:
+        """None until the event has ended, because the journal is slow to build."""
+        return None if self.last_night is None else self._read_journal()
+
+    @property
     def journal(self) -> EventJournal | None:
-        """None until the event has ended and no register is awaited. It is slow to build, and provisional till then."""
-        if self.last_night is None or self.awaited_night is not None:
-            return None
-        return self._read_journal()
+        """The books, once no register is awaited. Until then no step may act on their amounts."""
+        return self.books if self.awaited_night is None else None
 
     @cached_property
     def has_finished_books(self) -> bool:
@@ -133,21 +136,20 @@ class ClosingState:
         return sentences(self._progress(), BackUp().offer("A backup is overdue."))
 
     def _progress(self) -> str:
-        if self.journal is None:
-            return self._progress_of_nights()
+        if self.books is None:
+            return f"The event has not ended. {self._progress_tonight()}"
         night = self.night_to_archive
         if night is None or not self.has_finished_books:
-            return journal_verdict(self.journal)
+            return journal_verdict(self.books)
         title = night_title(night.night, is_corrections=night.is_corrections)
         archive = f"Still to do: archive {title}. The books are settled, but no archive is known to have all of them."
-        return sentences(archive, *journal_caveats(self.journal))
+        return sentences(archive, *journal_caveats(self.books))
 
-    def _progress_of_nights(self) -> str:
-        event = "The event has not ended." if self.last_night is None else "The event has ended."
+    def _progress_tonight(self) -> str:
         if not self.is_complete:
-            return f"{event} Night {self.incomplete_night or self.report.night} is not complete."
+            return f"Night {self.incomplete_night or self.report.night} is not complete."
         if night := self.night_to_archive:
-            return f"{event} Still to do tonight: archive night {night.night}."
+            return f"Still to do tonight: archive night {night.night}."
         if self.overdue_backup:
-            return f"{event} Night {self.report.night} is closed and archived."
-        return f"{event} Night {self.report.night} is closed and archived, and nothing else is needed tonight."
+            return f"Night {self.report.night} is closed and archived."
+        return f"Night {self.report.night} is closed and archived, and nothing else is needed tonight."

@@ -37,6 +37,7 @@ def test_books_never_change_while_the_archive_is_current(seed):
 @pytest.mark.parametrize(
     ("later", "is_current"),
     [("restart restart@B", True), ("expire", False), ("claim sign", False), ("pay_out", False)],
+    ids=["restarts", "expiry", "bank", "cash"],
 )
 def test_packing_up_outdates_no_archive_but_a_payout_or_an_expiry_does(later, is_current):
     with after("top_up=50 buy=10") as event:

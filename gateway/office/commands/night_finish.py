@@ -124,7 +124,12 @@ def _print_steps(venue: Path, plan: ClosingPlan, *, is_signed: bool, as_json: bo
         verdict, is_finished = state.verdict, state.is_finished
     if as_json:
         listed = [{"step": name, "status": step.status.name.lower(), "text": step.text} for name, step in steps.items()]
-        progress = {"is_signed": is_signed, "steps": listed, "verdict": verdict, "finished": is_finished}
+        progress: dict[str, Any] = {
+            "is_signed": is_signed,
+            "steps": listed,
+            "verdict": verdict,
+            "finished": is_finished,
+        }
         print_json({**closing_document(plan), **progress})
         return
     rows = []

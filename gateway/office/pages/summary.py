@@ -55,9 +55,9 @@ def _read_numbers(visit: Visit) -> AccountNumbers:
 def summary_page(visit: Visit) -> Page:
     with visit.replica() as replica:
         state = closing_state(visit, replica)
-        journal = state.journal or office_journal(visit, replica)
+        journal = state.books or office_journal(visit, replica)
         verdict, is_finished, warnings = state.verdict, state.is_finished, state.debit_warnings
-    if state.journal is None and (problem := text.journal_problem(journal)):  # The verdict has not read the books.
+    if state.books is None and (problem := text.journal_problem(journal)):  # The verdict has not read the books.
         warnings = [problem, *warnings]
     return Page(
         "summary.html",
