@@ -120,6 +120,14 @@ class HeartbeatsView:
         """Yield the logs whose newest heartbeat is trusted, in no particular order."""
         return filter(None, map(self.of, self._geneses))
 
+    def logs_with_offsets(self, serial: int) -> Iterator[tuple[bytes, Genesis]]:
+        """Yield a device's logs that have a CLOCKS entry or end with a skew. Most have neither."""
+        for log_id, genesis in self._geneses.items():
+            if genesis.certificate.serial == serial and (log := self._logs.get(log_id)) is not None:
+                heartbeats = self.of(log_id)
+                if log.clocks[0] >= 0 or (heartbeats is not None and heartbeats.newest.skew_s):
+                    yield log_id, genesis
+
     def of(self, log_id: bytes) -> LogHeartbeats | None:
         """Return the heartbeats of a telemetry log, if its newest is trusted."""
         log = self._logs.get(log_id)

@@ -46,6 +46,13 @@ def collides(held: bytes, packed: bytes) -> bool:
     return contains_field(held, CONSUMED_AT, consumed) or contains_field(held, TAP_ID_AT, tap_id)
 
 
+def latest_time_before(held: bytes, written: bytes) -> int:
+    """Return the latest time of the stored transactions with a lower counter than this record's, or 0."""
+    counter = slice(_COUNTER_END - 4, _COUNTER_END)
+    rows = PACKED.iter_unpack(held)
+    return max((time_ms for *_, record, _, time_ms in rows if record[counter] < written[counter]), default=0)
+
+
 def may_fork(held: bytes, witness: bytes, written: bytes) -> bool:
     """Return True if a new tap contradicts a stored tap whose counter is within two of its own.
 

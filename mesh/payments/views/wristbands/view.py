@@ -50,7 +50,7 @@ from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.history import TapRecords
 from mesh.payments.views.wristbands.ingest import TapListener, WristbandIngest
 from mesh.payments.views.wristbands.opened_logs import OpenedLogs
-from mesh.payments.views.wristbands.packed_transactions import PACKED, canonical_form
+from mesh.payments.views.wristbands.packed_transactions import PACKED, canonical_form, latest_time_before
 from mesh.payments.views.wristbands.payouts import EntryPosition, PayoutsView, in_doubt_minor, paid_out_minor
 from mesh.payments.views.wristbands.record_checks import find_evidence
 from mesh.payments.views.wristbands.reissues import (
@@ -254,6 +254,10 @@ class WristbandsView:
     def time_ms(self, card: bytes, txn: Transaction) -> int:
         """Return the time of one of a wristband's transactions, by its author's clock."""
         return next(int(row[-1]) for row in PACKED.iter_unpack(self._state.packed[card]) if row[2] == txn.entry_id)
+
+    def latest_ms_before(self, card: bytes, written: bytes) -> int:
+        """Return an upper bound on the times of the taps that led up to a record, without computing an account."""
+        return latest_time_before(self._state.packed.get(card) or b"", written)
 
     def trusted_records(self, card: bytes) -> set[bytes]:
         """Return the records that trusted entries wrote to a wristband, including those of aborted taps."""
