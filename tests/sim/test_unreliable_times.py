@@ -3,21 +3,28 @@
 The cap on reimbursements is 30.00 here.
 """
 
+from unittest.mock import Mock
+
 import pytest
 
 from gateway.office.closing_state import ClosingState
 from gateway.office.closing_steps import closing_steps
 from gateway.office.payout_steps import Status
 from gateway.settlement.journal.reading import read_journal
+from mesh.core.kinds import Kind, Lane
 from mesh.office.closing.clocks import TOPIC, clock_row_id
 from mesh.office.closing.open_items import Risk
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
+from mesh.payments.entries.clocks import LEDGER
+from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.misdated_spending import find_misdated_spending
+from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.wristbands.questions import Topic
 from tests.simulators.people.money import closing
-from tests.simulators.people.money.clocks import OFF_S, report_clock, set_clock
+from tests.simulators.people.money.clocks import OFF_S, report_clock, report_clocks, set_clock
 from tests.simulators.people.money.scenes import after, play
 from tests.simulators.people.money.search import parse_history, run_history
 
@@ -243,6 +250,161 @@ def test_bar_may_begin_a_night_long_before_the_others(off_s, restart):
         event.devices[0].open_night()
         play(event, f"Bob.top_up {BLOCKED}")
         assert close(event) == (40, {})
+
+
+def archive(event):
+    night = find_nights(event.office.views)[0]
+    event.venue.publish(Kind.NIGHT_MARK, NightMark(NightEvent.ARCHIVED, night.number).encode())
+    event.venue.publish(Kind.NIGHT_END, night.end_body().encode())
+
+
+@pytest.mark.parametrize("is_archived", [False, True], ids=["not archived", "archived"])
+@pytest.mark.parametrize("on_s", [0, 2 * HOUR_S], ids=["off at once", "off later"])
+@pytest.mark.parametrize("losses", [(BLOCKED, ""), ("", BLOCKED)], ids=["lost at night", "lost next day"])
+def test_every_registers_clock_stands_still(losses, on_s, is_archived):
+    with after("top_up=60 partition@B") as event:
+        for station in event.devices:
+            report_clock(station, 0)
+        close_first_night(event)
+        event.venue.wait(on_s + HOUR_S // 2)
+        for station in event.devices:
+            report_clock(station, 0)
+        event.venue.wait(HOUR_S // 2)
+        play(event, losses[0])
+        event.venue.wait(OFF_S)
+        if is_archived:
+            archive(event)
+        for station in event.devices:
+            set_clock(station, -1000 * (OFF_S + HOUR_S // 2))
+            station.restart()
+            station.open_night()
+        play(event, f"{losses[1]} thief.buy@B=20")
+        assert close(event) == (40, {Risk.CLOCKS: 20})
+
+
+def test_replacement_in_an_earlier_night_than_the_purchase():
+    with after("top_up=60 partition@B") as event:
+        bar = event.devices[1]
+        bar.close_night()
+        event.venue.wait(2 * HOUR_S)
+        play(event, REPLACED)
+        set_clock(bar, -1000 * HOUR_S)
+        bar.open_night()
+        play(event, "thief.buy@B=20")
+        assert close(event) == (40, {Risk.CLOCKS: 20})
+
+
+def test_breakfast_stall_with_a_right_clock_and_a_late_archive():
+    with after("top_up=60") as event:
+        close_first_night(event)
+        event.venue.wait(3 * HOUR_S)
+        play(event, "restart@B")
+        event.devices[1].open_night()
+        play(event, "buy@B=20")
+        event.venue.wait(9 * HOUR_S)
+        event.devices[0].open_night()
+        archive(event)
+        play(event, f"Bob.top_up {BLOCKED}")
+        assert close(event) == (40, {})
+
+
+def test_nights_may_follow_each_other_at_once():
+    with after("top_up=60") as event:
+        close_first_night(event)
+        for station in event.devices:
+            station.restart()
+            station.open_night()
+        play(event, f"buy@B=20 {BLOCKED}")
+        assert close(event) == (40, {})
+
+
+def test_slightly_fast_bar_does_not_cast_doubt_on_another_for_hours():
+    with after("top_up=60 Bob.top_up") as event:
+        set_clock(event.devices[2], 600_000)
+        play(event, "Bob.buy@C=5 Bob.buy@B=5 buy@B=20")
+        event.venue.wait(5 * HOUR_S)
+        play(event, BLOCKED)
+        assert close(event) == (40, {})
+
+
+@pytest.mark.parametrize(("purchases", "paid"), [("Bob.buy@C=5 Bob.buy@B=5", 40), ("buy@C=5", 35)], ids=["Bob", "Ann"])
+def test_bar_that_is_reported_as_fast_casts_no_doubt_on_another(purchases, paid):
+    with after("top_up=60 Bob.top_up") as event:
+        set_clock(event.devices[2], 1000 * HOUR_S)
+        report_clock(event.devices[2], -HOUR_S)
+        play(event, f"{purchases} buy@B=20")
+        event.venue.wait(HOUR_S + 600)
+        play(event, BLOCKED)
+        assert close(event) == (paid, {})
+
+
+def test_bar_that_is_reported_as_slow_casts_no_doubt_on_a_replacing_till():
+    with after(f"top_up=60 stop_clock@C partition@B buy@B=20 {REPLACED} buy@C=5") as event:
+        assert close(event) == (35, {})
+
+
+def test_small_contradiction_after_a_power_cut_may_hide_a_large_error():
+    with after("top_up=60 buy@B=5 partition@B") as event:
+        event.venue.wait(HOUR_S // 2)
+        play(event, "Bob.top_up")
+        event.venue.wait(3 * HOUR_S)
+        set_clock(event.devices[1], -3500 * HOUR_S)
+        play(event, f"restart@B {BLOCKED} thief.buy@B=20 Bob.buy@B=5")
+        assert close(event) == (35, {Risk.CLOCKS: 20})
+
+
+PHONE, OTHER_PHONE = b"phone 01", b"phone 02"
+PEERS = {b"bar1": 0, b"bar2": 0}
+DAY_S = 24 * HOUR_S
+
+
+@pytest.mark.parametrize(
+    "reports",
+    [
+        [{}, {PHONE: DAY_S}, {}],
+        [{PHONE: DAY_S}, {PHONE: DAY_S, OTHER_PHONE: 0}],
+        [{PHONE: DAY_S, LEDGER: 0}],
+        [{PHONE: DAY_S, **PEERS}],
+    ],
+    ids=["withdrawn", "another phone", "the ledger", "peers"],
+)
+def test_phone_with_a_wrong_date_is_outvoted(reports):
+    with after("top_up=60 buy@B=20") as event:
+        for offsets_s in reports:
+            report_clocks(event.devices[1], offsets_s)
+        play(event, f"buy@B=5 {BLOCKED}")
+        assert close(event) == (35, {})
+
+
+def test_peers_cannot_outvote_a_phone_after_a_power_cut():
+    with after("top_up=60 buy@B=5 stop_clock_unobserved@B") as event:
+        report_clocks(event.devices[1], {PHONE: OFF_S, **PEERS})
+        play(event, f"{BLOCKED} thief.buy@B=20")
+        assert close(event) == (35, {Risk.CLOCKS: 20})
+
+
+def test_report_stands_if_the_clock_may_have_been_set_before_the_next():
+    with after("top_up=60 partition@B") as event:
+        bar = event.devices[1]
+        event.venue.wait(2 * HOUR_S)
+        set_clock(bar, -1000 * HOUR_S)
+        report_clock(bar, HOUR_S)
+        play(event, f"{BLOCKED} thief.buy@B=20")
+        set_clock(bar, 0)
+        report_clock(bar, 0)
+        assert close(event) == (40, {Risk.CLOCKS: 20})
+
+
+def test_right_clocks_cost_no_telemetry_and_no_other_guests_accounts(monkeypatch):
+    with after(f"top_up=60 Bob.top_up Bob.buy@B=5 buy@B=20 {BLOCKED}") as event:
+        report_clock(event.devices[1], 0)
+        closing.gather(event)
+        office, cards = event.office, event.office.views.cards
+        monkeypatch.setattr(office, "batches", batches := Mock(wraps=office.batches))
+        monkeypatch.setattr(cards, "account", account := Mock(wraps=cards.account))
+        assert not list(find_misdated_spending(office))
+        assert {office.geneses[call.args[0]].lane for call in batches.call_args_list} == {Lane.MONEY}
+        assert len({call.args[0] for call in account.call_args_list}) == 1
 
 
 @pytest.mark.parametrize(

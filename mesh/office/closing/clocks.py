@@ -50,7 +50,7 @@ def clock_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
             topic=TOPIC,
             card=spending.card,
             detail=(
-                f"The guest bears {money(spending.risk_minor)} that a finder may have spent. A clock was wrong, so "
+                f"The guest bears {money(spending.risk_minor)} that a finder may have spent. Clocks disagreed, so "
                 f"taps at {format_list(registers, _REGISTERS_SHOWN)} may be before or after the loss was reported."
             ),
             options=_OPTIONS,

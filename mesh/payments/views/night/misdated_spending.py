@@ -36,6 +36,7 @@ from mesh.payments.views.wristbands.use_after_block import (
     moving_money,
     unreimbursed_after_block_minor,
 )
+from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,17 +60,16 @@ def find_misdated_spending(holdings: Holdings) -> Iterator[MisdatedSpending]:
 
 
 def find_misdated_repeats(holdings: Holdings) -> Iterator[ManagerAdjustment]:
-    """Yield the debits that may repeat a recovered tap, but that are not stale because a wrong clock dates it later."""
+    """Yield the corrections that may repeat a recovered tap, but are not stale because a wrong clock dates it later."""
     views = holdings.views
     evidence = TimeEvidence(holdings)
 
-    def may_precede(card: bytes, tap: Transaction, sign_off: Signed[SignOff]) -> bool:
+    def may_precede(_: Wristbands, card: bytes, tap: Transaction, sign_off: Signed[SignOff]) -> bool:
         given_up = Stamp(holdings.geneses[sign_off.log_id].certificate, sign_off.time_ms)
         return evidence.may_follow(given_up, evidence.stamp(card, tap))
 
     for body in (signed.body for signed in views.cards.adjustments(Reason.CORRECTION)):
-        may_repeat = body.wristband_minor < 0 and repeats_recovered_tap(views, views.cards, body, may_precede)
-        if may_repeat and not is_stale_correction(views, body):
+        if repeats_recovered_tap(views, views.cards, body, may_precede) and not is_stale_correction(views, body):
             yield body
 
 

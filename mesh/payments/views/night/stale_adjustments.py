@@ -28,8 +28,8 @@ from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
-MayPrecede: TypeAlias = Callable[[bytes, Transaction, Signed[SignOff]], bool]
-"""Says whether a wristband's tap may have been made before a sign-off, although it is dated after it."""
+MayPrecede: TypeAlias = Callable[[Wristbands, bytes, Transaction, Signed[SignOff]], bool]
+"""Says whether a wristband's tap may have been made before a sign-off."""
 
 
 class StaleAdjustment(NamedTuple):
@@ -96,8 +96,12 @@ def _lapsed_adjustments(account: WristbandAccount) -> list[ManagerAdjustment]:
     return [signed.body for signed in latest if signed.entry_id not in in_effect]
 
 
+def _is_dated_before(cards: Wristbands, card: bytes, tap: Transaction, sign_off: Signed[SignOff]) -> bool:
+    return cards.time_ms(card, tap) <= sign_off.time_ms
+
+
 def repeats_recovered_tap(
-    views: DeviceViews, cards: Wristbands, body: ManagerAdjustment, may_precede: MayPrecede = lambda *_: False
+    views: DeviceViews, cards: Wristbands, body: ManagerAdjustment, may_precede: MayPrecede = _is_dated_before
 ) -> bool:
     """Return True if an unconfirmed correction has the amount of one recovered tap, or of all of them together."""
     if body.reason is not Reason.CORRECTION or not rules_of(cards.rules()).finds_stale_adjustments:
@@ -126,7 +130,7 @@ def _recovered_taps(
                 if cards.trust.author(log_id) != sign_off.body.serial:
                     continue
                 was_missing = tap.seq > sign_off.body.heads.get(log_id, 0)
-                if was_missing and (cards.time_ms(card, tap) <= sign_off.time_ms or may_precede(card, tap, sign_off)):
+                if was_missing and may_precede(cards, card, tap, sign_off):
                     recovered.add(tap)
     return recovered
 

@@ -3,7 +3,8 @@
 A board without a battery clock resumes at the time at which it was switched off. Three things can show that:
 
 * **The chip's order.** The tap is dated before an earlier one on its wristband, or a tap beside it in its log is.
-* **The night's number.** Its register restarted between two nights, and shows no break where the others do.
+* **The night's number.** Its register was restarted between two nights, and shows neither downtime nor a break. Or
+  it is of a later night than a tap that is dated after it.
 * **A clock report** (:mod:`.clock_reports`).
 
 Only a report says how wrong a clock was. If a sale at 03:10 follows a top-up at 17:00, the bar is at least 13 hours
@@ -15,9 +16,10 @@ Differences that the night report does not warn of prove nothing. The work for a
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import math
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from functools import cache
+from functools import cache, cached_property
 from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -25,8 +27,8 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import stated_night
 from mesh.errors import PeerError
 from mesh.payments.entries.fields import TIME_MS
-from mesh.payments.entries.night_mark import NightEvent
-from mesh.payments.entries.tap_body import decode_tap
+from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.entries.tap_body import TapBody, decode_tap
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.views.night.clock_reports import ClockReports
@@ -39,8 +41,8 @@ _NEIGHBOURS: Final = 32
 """How many entries of its log are read on each side of a tap."""
 _BREAK_MS: Final = 4 * 3_600_000
 """A register that pauses this long between two nights has a clock that ran meanwhile."""
-_EARLY_MS: Final = 3_600_000
-"""Registers with right clocks begin a night at different times too."""
+_DOWNTIME_MS: Final = 3_600_000
+"""A register that writes nothing for this long before a restart has a clock that ran while it was off."""
 
 
 class Stamp(NamedTuple):
@@ -48,20 +50,12 @@ class Stamp(NamedTuple):
 
     device: DeviceCertificate
     time_ms: int
-    may_be_slow: bool = False
+    night: int | None = None
+    late_ms: float = 0
+    """How much later it may have been, by the chip's order or the night's number."""
     may_be_fast: bool = False
-
-
-class _Break(NamedTuple):
-    """A register's pause before a night, by its own clock."""
-
-    closed_ms: int
-    began_ms: int
-    has_restarted: bool
-
-    @property
-    def is_long(self) -> bool:
-        return self.began_ms - self.closed_ms >= _BREAK_MS
+    has_restarted: bool = False
+    """True if the register was restarted during the night, before this time."""
 
 
 class TimeEvidence:
@@ -70,103 +64,121 @@ class TimeEvidence:
     def __init__(self, holdings: Holdings) -> None:
         self._holdings = holdings
         self._cards = holdings.views.cards
+        self._closes = holdings.views.closes
         self._reports = ClockReports(holdings)
-        self._breaks = cache(self._find_breaks)
-        self._previous_ms = cache(self._find_previous_ms)
+        self._has_skipped_break = cache(self._find_skipped_break)
 
     def stamp(self, card: bytes, tap: Transaction) -> Stamp:
-        log_id = self._cards.log_id(tap)
-        time_ms = self._cards.time_ms(card, tap)
-        return Stamp(
-            device=self._holdings.geneses[log_id].certificate,
-            time_ms=time_ms,
-            may_be_slow=self._has_skipped_break(log_id) or self._precedes_earlier_tap(log_id, tap.seq, time_ms),
-            may_be_fast=self._follows_later_tap(card, tap, time_ms),
-        )
+        log_id, time_ms = self._cards.log_id(tap), self._cards.time_ms(card, tap)
+        genesis = self._closes.geneses[log_id]
+        device, night = genesis.certificate, stated_night(genesis)
+        has_restarted = self._money_logs(device.serial, night)[:1] != [log_id]
+        if self._has_skipped_break(device.serial, night or 1):
+            late_ms = math.inf
+        else:
+            late_ms = self._late_by_order_ms(log_id, tap, time_ms, has_restarted=has_restarted)
+        return Stamp(device, time_ms, night, late_ms, self._follows_later_tap(card, tap, time_ms), has_restarted)
 
     def may_follow(self, stamp: Stamp, other: Stamp) -> bool:
         """Return True if `stamp` is later than `other`, or is earlier only by an unreliable time."""
-        if stamp.time_ms > other.time_ms:
+        if stamp.time_ms + stamp.late_ms > other.time_ms:
             return True
-        if stamp.device == other.device and not stamp.may_be_slow:
+        if stamp.night and other.night and stamp.night > other.night:
+            return True
+        if stamp.device == other.device:
             return False  # One clock orders its own entries, however far ahead it is.
-        if stamp.may_be_slow or other.may_be_fast:
+        if other.may_be_fast:
             return True
-        lag_ms = self._reports.lag_ms(stamp.device, stamp.time_ms, other.device, other.time_ms)
+        reports = self._reports
+        lag_ms = reports.behind_ms(stamp.device, stamp.time_ms, has_restarted=stamp.has_restarted)
+        lag_ms += reports.ahead_ms(other.device, other.time_ms)
+        lag_ms = max(lag_ms, reports.lead_ms(stamp.device, stamp.time_ms, other.device))
         return lag_ms > CLOCK_SKEW_MS_MAX and stamp.time_ms + lag_ms > other.time_ms
 
     # -- The chip's order ------------------------------------------------------------------------------------------
 
-    def _precedes_earlier_tap(self, log_id: bytes, seq: int, time_ms: int) -> bool:
-        """Another tap's contradiction counts too, unless the clock has caught up with it by `time_ms`."""
-        for card, tap_id, tap_ms in self._taps_around(log_id, seq):
-            if self._previous_ms(card, tap_id) > max(tap_ms, time_ms) + CLOCK_SKEW_MS_MAX:
-                return True
-        return False
+    def _late_by_order_ms(self, log_id: bytes, tap: Transaction, time_ms: int, *, has_restarted: bool) -> float:
+        """Another tap's contradiction counts too, unless the clock has caught up with it by `time_ms`.
 
-    def _taps_around(self, log_id: bytes, seq: int) -> Iterator[tuple[bytes, bytes, int]]:
-        """Yield the wristband, id and time of the tap at `seq`, and of its neighbours."""
+        One fast till contradicts every bar. So without a restart, which may hide any downtime, another wristband
+        casts doubt only on twice the difference that it shows.
+        """
+        late_ms = 0
+        for card, body, body_ms in self._taps_around(log_id, tap.seq):
+            if previous_ms := self._previous_ms(card, body, after_ms=max(body_ms, time_ms) + CLOCK_SKEW_MS_MAX):
+                if has_restarted or body.tap_id == tap.tap_id:
+                    return math.inf
+                late_ms = max(late_ms, 2 * (previous_ms - body_ms))
+        return late_ms
+
+    def _taps_around(self, log_id: bytes, seq: int) -> Iterator[tuple[bytes, TapBody, int]]:
         for batch in self._holdings.batches(log_id, max(1, seq - _NEIGHBOURS), seq + _NEIGHBOURS):
             for *_, time_ms, kind, body in batch.fields:
                 if kind == Kind.TAP:
                     with suppress(PeerError):
                         tap = decode_tap(body)
-                        yield decode_record(tap.written[:RECORD_BYTES]).card, tap.tap_id, time_ms
+                        yield decode_record(tap.written[:RECORD_BYTES]).card, tap, time_ms
 
-    def _find_previous_ms(self, card: bytes, tap_id: bytes) -> int:
-        """Return the latest time of the valid taps that led up to this one, or 0."""
+    def _previous_ms(self, card: bytes, body: TapBody, after_ms: int) -> int | None:
+        """Return the latest time of the valid taps that led up to this one, if that is later than `after_ms`."""
+        if self._cards.latest_ms_before(card, body.written) <= after_ms:
+            return None  # With right clocks, no other guest's account is computed.
         account = self._cards.account(card)
-        consumed = next((tap.consumed for tap in account.counted if tap.tap_id == tap_id), None)
-        if consumed is None:
-            return 0
+        consumed = next((tap.consumed for tap in account.counted if tap.tap_id == body.tap_id), b"")
         earlier = ancestry(consumed, {tap.written: tap for tap in account.history})
-        return max((self._cards.time_ms(card, tap) for tap in account.counted if tap.written in earlier), default=0)
+        times = self._times(card, (tap for tap in account.counted if tap.written in earlier))
+        later = ((device, time_ms) for device, time_ms in times if time_ms > after_ms)
+        # A clock that is reported as ahead explains the contradiction.
+        corrected_ms = (time_ms - self._reports.ahead_ms(device, time_ms) for device, time_ms in later)
+        return max((time_ms for time_ms in corrected_ms if time_ms > after_ms), default=None)
 
     def _follows_later_tap(self, card: bytes, tap: Transaction, time_ms: int) -> bool:
         children = index_by_record_read(self._cards.account(card).history)
-        later = (follower for follower in walk_branch(tap, children) if follower.is_posted)
-        return any(self._cards.time_ms(card, follower) < time_ms - CLOCK_SKEW_MS_MAX for follower in later)
+        times = self._times(card, (follower for follower in walk_branch(tap, children) if follower.is_posted))
+        before_ms = time_ms - CLOCK_SKEW_MS_MAX
+        earlier = ((device, later_ms) for device, later_ms in times if later_ms < before_ms)
+        return any(later_ms + self._reports.behind_ms(device, later_ms) < before_ms for device, later_ms in earlier)
+
+    def _times(self, card: bytes, taps: Iterable[Transaction]) -> Iterator[tuple[DeviceCertificate, int]]:
+        for tap in taps:
+            yield self._closes.geneses[self._cards.log_id(tap)].certificate, self._cards.time_ms(card, tap)
 
     # -- The night's number ----------------------------------------------------------------------------------------
 
-    def _has_skipped_break(self, log_id: bytes) -> bool:
-        """A bar that stays switched on may really sell through the others' break."""
-        genesis = self._holdings.geneses[log_id]
-        breaks = self._breaks(stated_night(genesis) or 1)
-        own = breaks.get(genesis.certificate.serial)
-        if own is None or own.is_long or not own.has_restarted:
-            return False
-        others_began_ms = min((other.began_ms for other in breaks.values() if other.is_long), default=0)
-        has_gone_back = own.began_ms < own.closed_ms - CLOCK_SKEW_MS_MAX
-        return has_gone_back or own.began_ms < others_began_ms - _EARLY_MS
-
-    def _find_breaks(self, night: int) -> dict[int, _Break]:
-        serials = (device.serial for device in self._holdings.views.devices.all())
-        return {serial: found for serial in serials if (found := self._find_break(serial, night))}
-
-    def _find_break(self, serial: int, night: int) -> _Break | None:
-        """Return None unless the register has closed an earlier night, and has begun this one."""
-        view = self._holdings.views.closes
-        marks = view.marks(serial)
+    def _find_skipped_break(self, serial: int, night: int) -> bool:
+        """A bar may really sell through the others' break, or begin early. Then it shows no restart, or a downtime."""
+        marks = self._closes.marks(serial)
         closes = [mark for mark in marks if mark.body.event is NightEvent.CLOSED and mark.body.night < night]
-        openings = [mark for mark in marks if mark.body.event is NightEvent.OPENED and mark.body.night == night]
         # Staff may open the next night before they go home, so its first sale says more.
-        began_ms = self._first_sale_ms(serial, night) or max((mark.time_ms for mark in openings), default=None)
-        if not closes or began_ms is None:
-            return None
+        first_log = next(filter(self._closes.has_sales, self._money_logs(serial, night)), None)
+        if not closes or first_log is None:
+            return False
         close = max(closes, key=lambda mark: (mark.body.night, mark.time_ms))
-        geneses = (view.geneses[log_id] for log_id in view.logs(serial))
-        starts_ms = (genesis.time_ms for genesis in geneses if genesis.lane is Lane.TELEMETRY)
-        # Each process has a control log and a telemetry log of its own.
-        has_restarted = any(mark.log_id != close.log_id for mark in openings)
-        has_restarted |= any(close.time_ms < start_ms <= began_ms + CLOCK_SKEW_MS_MAX for start_ms in starts_ms)
-        return _Break(close.time_ms, began_ms, has_restarted)
+        began_ms = next((batch.fields[0][TIME_MS] for batch in self._holdings.batches(first_log, 1, 1)), close.time_ms)
+        if began_ms < close.time_ms - CLOCK_SKEW_MS_MAX:
+            return True
+        if began_ms - close.time_ms >= _BREAK_MS or max(self._last_ms.values()) - close.time_ms < _BREAK_MS:
+            return False  # It shows a break, or no clock at all has run for that long since.
+        openings = {mark.log_id for mark in marks if mark.body == NightMark(NightEvent.OPENED, night)}
+        return self._has_resumed(serial, openings - {close.log_id}, close.time_ms, began_ms)
 
-    def _first_sale_ms(self, serial: int, night: int) -> int | None:
-        """Return when the register's first log with sales of this night begins, or else its last with any entry."""
-        view = self._holdings.views.closes
-        logs = [log_id for log_id in view.money_logs(serial) if stated_night(view.geneses[log_id]) == night]
-        if not logs:
-            return None
-        log_id = next(filter(view.has_sales, logs), logs[-1])
-        return next((batch.fields[0][TIME_MS] for batch in self._holdings.batches(log_id, 1, 1)), None)
+    def _has_resumed(self, serial: int, openings: set[bytes], closed_ms: int, began_ms: int) -> bool:
+        """Return True for a restart without downtime. Each process has a control log and a telemetry log of its own."""
+        geneses = {log_id: self._closes.geneses[log_id] for log_id in self._closes.logs(serial)}
+        starts_ms = [geneses[log_id].time_ms for log_id in openings]
+        telemetry_ms = (genesis.time_ms for genesis in geneses.values() if genesis.lane is Lane.TELEMETRY)
+        starts_ms += (time_ms for time_ms in telemetry_ms if closed_ms < time_ms <= began_ms + CLOCK_SKEW_MS_MAX)
+        if not starts_ms:
+            return False
+        started_ms = min(starts_ms)
+        earlier = (log_id for log_id, genesis in geneses.items() if genesis.time_ms < started_ms - CLOCK_SKEW_MS_MAX)
+        stopped_ms = max([closed_ms, *(self._last_ms.get(log_id, 0) for log_id in earlier)])
+        return started_ms - stopped_ms < _DOWNTIME_MS
+
+    def _money_logs(self, serial: int, night: int | None) -> list[bytes]:
+        view = self._closes
+        return [log_id for log_id in view.money_logs(serial) if stated_night(view.geneses[log_id]) == night]
+
+    @cached_property
+    def _last_ms(self) -> Mapping[bytes, int]:
+        return self._holdings.last_ms

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from typing import Final
 
 from gateway.settlement.journal.entries import EventJournal
@@ -30,7 +31,12 @@ def set_clock(station: Station, offset_ms: int) -> None:
 
 def report_clock(station: Station, offset_s: int, party: bytes = bytes(PHONE_ID_BYTES)) -> None:
     """Sign the heartbeat of a device that has read a clock which is so far ahead of its own."""
-    readings = [(Kind.CLOCKS, encode_clocks([ClockOffset(party, offset_s, 0)]))] if offset_s else []
+    report_clocks(station, {party: offset_s})
+
+
+def report_clocks(station: Station, offsets_s: Mapping[bytes, int]) -> None:
+    offsets = [ClockOffset(party, offset_s, 0) for party, offset_s in offsets_s.items()]
+    readings = [(Kind.CLOCKS, encode_clocks(offsets))] if any(offsets_s.values()) else []
     entries = [*readings, (Kind.HEARTBEAT, Heartbeat(_REPORT_INTERVAL_S, "main").encode())]
     station.process.append_all([EntryDraft(Lane.TELEMETRY, kind, body) for kind, body in entries])
 
