@@ -78,7 +78,7 @@ RISK_LABELS: Final = {
     Risk.CASH_PAYOUTS: "Cash payouts charged to replacements, if a finder took them",
     Risk.BLOCKS: "Spent after a block and not reimbursed, if a finder spent it",
     Risk.CLOCKS: "Spent with lost wristbands while a clock was wrong, if a finder spent it",
-    Risk.REPEATS: "Corrections that match a tap from a wrong clock, if the guest paid both",
+    Risk.REPEATS: "Corrections that match a tap from a wrong clock, if they were for that tap",
     Risk.REJECTED: "Rejected taps, if real; the result already omits your own sales among them",
     Risk.GUESSED: "Sales, refunds and payouts whose seller or kind is a guess",
     Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",
@@ -180,7 +180,7 @@ def _held_balance_risks(holdings: Holdings) -> Iterator[OpenItem]:
     for correction in cancelled_as_repeats(views):
         yield _adjusted(Risk.CORRECTIONS, correction, abs(correction.wristband_minor))
     for correction in find_misdated_repeats(holdings):
-        yield _adjusted(Risk.REPEATS, correction, -correction.wristband_minor)
+        yield _adjusted(Risk.REPEATS, correction, abs(correction.wristband_minor))
     # Every other device has delivered all of its entries, so it cannot have used the reservation.
     lost = {key_id(device.log_key) for device, _ in lost_devices(holdings)}
     for approval in views.approvals.released_unused(lost):
