@@ -10,6 +10,7 @@ import pytest
 from gateway.office.closing_state import ClosingState
 from gateway.office.closing_steps import closing_steps
 from gateway.office.payout_steps import Status
+from gateway.settlement.journal.lost_devices import Unsynced
 from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind, Lane
 from mesh.office.closing.clocks import TOPIC, clock_row_id
@@ -415,6 +416,29 @@ def test_correction_for_a_tap_that_a_fast_clock_dates_after_the_write_off(ahead_
         set_clock(event.devices[2], 1000 * ahead_s)
         play(event, "buy@C=20 lose@C write_off debit_wrong_guest=20 find buy=5")
         assert close(event) == (paid, risks)
+
+
+@pytest.mark.parametrize(
+    ("ahead_s", "paid", "risks"), [(0, 75, {Risk.CORRECTIONS: 20}), (OFF_S, 95, {Risk.REPEATS: 20})]
+)
+def test_credit_for_a_top_up_that_a_fast_clock_dates_after_the_write_off(ahead_s, paid, risks):
+    with after("top_up=60 partition@B") as event:
+        set_clock(event.devices[1], 1000 * ahead_s)
+        play(event, "top_up@B=20 lose@B write_off give_to_guest=20 find buy=5")
+        assert close(event) == (paid, risks)
+
+
+@pytest.mark.parametrize("ahead_s", [0, 3 * HOUR_S], ids=["right", "fast"])
+def test_fast_clock_does_not_make_a_lost_till_count_as_found(ahead_s):
+    with after("top_up=60") as event:
+        set_clock(event.devices[1], 1000 * ahead_s)
+        close_first_night(event)
+        play(event, "connect_all partition@B")
+        for station in event.devices:
+            station.open_night()
+        play(event, "Bob.top_up@B=50 lose@B write_off")
+        closing.gather(event)
+        assert read_journal(event.office).unknown_amounts[Unsynced.TOP_UPS] == [event.devices[1].certificate]
 
 
 def test_closing_step_leads_to_the_row_although_there_is_nothing_to_sign(tmp_path):
