@@ -114,7 +114,7 @@ def test_story_passes_the_people_check(name, manager):
 @pytest.mark.parametrize("loss", [BLOCKED, REPLACED], ids=["block", "replacement"])
 def test_people_check_notices_a_loss_that_no_risk_names(loss):
     result = run_history(parse_history(f"top_up=60 stop_clock_unobserved@B {loss} thief.buy@B=20 hurried"))
-    assert [violation.assertion.name for violation in result.violations] == ["GUEST_WHOLE"]
+    assert {violation.assertion.name for violation in result.violations} == {"GUEST_WHOLE", "VERDICT_TRUE"}
 
 
 @pytest.mark.parametrize("is_signed", [False, True], ids=["at once", "later"])
