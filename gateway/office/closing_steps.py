@@ -85,7 +85,7 @@ def _settle(state: ClosingState) -> Step:
         return Step(Status.CHECK, "Some items have no standard outcome. See the summary.")
     if misdated_minor := journal.risks[Risk.CLOCKS]:  # Its standard outcome signs nothing, so nothing else leads there.
         amount = journal.summary.currency.format(misdated_minor)
-        return Step(Status.CHECK, f"A clock was wrong, so guests bear {amount} that finders may have spent.")
+        return Step(Status.CHECK, f"Clocks disagreed, so guests bear {amount} that finders may have spent.")
     return Step(Status.DONE, "Nothing is left to sign.")
 
 
