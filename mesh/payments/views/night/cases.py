@@ -33,13 +33,13 @@ class HeldCases:
 
     def __init__(self, holdings: Holdings, proofs: Callable[[], Iterable[DoubleSpendProof]] = tuple) -> None:
         self.root = holdings.views.root
-        self._holdings, self._cards = holdings, holdings.views.cards
+        self.holdings, self._cards = holdings, holdings.views.cards
         self._log_ids = self._cards.log_ids()
         self._product_names = product_names(holdings.views.catalogue.known())
         self._proven = cache(lambda: [tap.entry for proof in proofs() for tap in proof.taps])
 
     def document(self) -> VenueConfig | None:
-        return self._holdings.views.venue.document()
+        return self.holdings.views.venue.document()
 
     def disputed_wristbands(self) -> Iterable[bytes]:
         return self._cards.case_candidates()
@@ -59,7 +59,7 @@ class HeldCases:
             return True
 
     def blocked_ms(self, card: bytes) -> int | None:
-        return self._holdings.views.blocks.blocked_ms(card, self._cards)
+        return self.holdings.views.blocks.blocked_ms(card, self._cards)
 
     def _record_consumed(self, transaction: Transaction) -> bytes:
         if (tap := self._load_tap(transaction)) is None:
@@ -71,17 +71,17 @@ class HeldCases:
         return None if entry is None else decode_tap(entry.body)
 
     def wristband_source(self) -> WristbandSource:
-        return WristbandSource(self._cards, self._holdings.views.devices, self._load_tap)
+        return WristbandSource(self._cards, self.holdings.views.devices, self._load_tap)
 
     def product_name(self, catalogue: bytes, product: int) -> str:
         return self._product_names(catalogue, product)
 
     def genesis(self, log: int) -> Genesis:
-        return self._holdings.geneses[self._log_ids[log]]
+        return self.holdings.geneses[self._log_ids[log]]
 
     def entries_at(self, log: int, seq: int, last_seq: int | None = None) -> Iterable[Entry]:
         log_id = self._log_ids[log]
-        for batch in self._holdings.batches(log_id, seq, last_seq or seq):
+        for batch in self.holdings.batches(log_id, seq, last_seq or seq):
             yield from map(decode_entry, batch.entries)
         yield from (entry for entry in self._proven() if (entry.log_id, entry.seq) == (log_id, seq))
 

@@ -9,7 +9,7 @@ from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.sale import LineKind
 from mesh.payments.views.wristbands.movements import Activity, Item, Movement
 
-_ACTIVITIES: Final = {
+ACTIVITY_LABELS: Final = {
     Activity.TOP_UP: _("Wristband top-up"),
     Activity.TOP_UP_CORRECTION: _("Correction of a top-up"),
     Activity.PURCHASE: _("Purchase"),
@@ -40,7 +40,7 @@ _UNNAMED_ITEMS: Final = {
 def describe_movement(movement: Movement) -> str:
     if movement.activity is Reason.REFUND and not movement.delta_minor:
         return _("Refund no longer counts: it was cancelled, or the money was returned another way")
-    activity, items = _ACTIVITIES[movement.activity], describe_items(movement)
+    activity, items = ACTIVITY_LABELS[movement.activity], describe_items(movement)
     if not items:
         return activity
     return items if movement.activity is Activity.PURCHASE else join(" \N{MIDDLE DOT} ", (activity, items))
