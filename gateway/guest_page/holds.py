@@ -53,10 +53,10 @@ def find_holds(claims: WristbandClaims) -> dict[str, int]:
         and (statement.may_be_owed or hold.reason in _BEYOND_BALANCE)
         and not (hold.reason in _ABOUT_DETAILS and newest_ms > hold.claimed_ms)
     }
-    if statement.has_gaps and statement.balance_minor and (claims.open or claims.holds):
-        holds[Hold.MISSING_TAPS] = statement.balance_minor
-    if statement.has_cancelled_credit and statement.balance_minor:
-        holds[Hold.DUPLICATE_CREDIT] = statement.balance_minor
+    if statement.has_gaps and statement.own_minor and (claims.open or claims.holds):
+        holds[Hold.MISSING_TAPS] = statement.own_minor
+    if statement.has_cancelled_credit and statement.own_minor:
+        holds[Hold.DUPLICATE_CREDIT] = statement.own_minor
     return holds
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, tzinfo
@@ -19,9 +20,17 @@ from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.wristbands.movement_text import describe_movement
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
+from mesh.payments.views.wristbands.terms import Term, deducted_minor
 
 _TIME_MS_MAX: Final = 253_370_764_800_000
 """The start of the year 9999. A device with a wrong clock may have signed a time that `datetime` cannot represent."""
+_TERM_LABELS: Final = {
+    Term.MISSING_TAPS: _("Transactions that have not arrived yet"),
+    Term.PAID_BEFORE: _("Already paid out for your previous wristband"),
+    Term.CREW_ALLOWANCE: _("Unspent crew allowance, which is not paid out"),
+}
+_OTHER_TERMS: Final = _("Other adjustments")
+"""The remaining terms would tell whoever has the access code about other people's wristbands, or about our checks."""
 
 
 class Notice(NamedTuple):
@@ -60,7 +69,7 @@ class Wording:
         return sentences(_("Last update from the bars: {time}.").format(time=time), note)
 
     def history(self, statement: Statement) -> list[HistoryRow]:
-        """Return the rows, newest first. They sum to the balance, unless the wristband is overdrawn."""
+        """Return the rows, newest first. They sum to the balance."""
         dated = [(one.time_ms, describe_movement(one), one.place, one.delta_minor) for one in statement.movements]
         dated += [
             (payout.time_ms, _("Donation") if _is_donation(payout) else _("Bank transfer"), "", -payout.debit_minor)
@@ -69,12 +78,12 @@ class Wording:
         ]
         dated.sort(key=lambda row: row[0])
         rows = [HistoryRow(what, self._time(ms), where, self._signed(delta)) for ms, what, where, delta in dated]
-        if statement.paid_before_minor:
-            paid = self._signed(-statement.paid_before_minor)
-            rows.append(HistoryRow(_("Already paid out for your previous wristband"), "", "", paid))
-        if statement.unexplained_minor:
-            missing = self._signed(statement.unexplained_minor)
-            rows.append(HistoryRow(_("Transactions that have not arrived yet"), "", "", missing))
+        undated = Counter[str]()
+        for term, amount_minor in statement.terms.items():
+            # The rows above make up the posted balance, and what is held back has a notice instead.
+            if term not in {Term.POSTED, Term.UNDECIDED_CHARGE}:
+                undated[_TERM_LABELS.get(term, _OTHER_TERMS)] += amount_minor
+        rows += [HistoryRow(what, "", "", self._signed(delta)) for what, delta in undated.items() if delta]
         return rows[::-1]
 
     def notices(self, claims: WristbandClaims) -> list[Notice]:
@@ -82,7 +91,7 @@ class Wording:
         payouts = [self._payout_notice(payout) for payout in reversed(statement.payouts) if not payout.is_reversed]
         holds = dict.fromkeys(self._hold_notice(minor, advise_on(why)) for why, minor in find_holds(claims).items())
         notices = [*self._wristband_notices(statement), *holds, *self._claim_notices(claims), *payouts]
-        if not notices and not statement.balance_minor:
+        if not notices and not statement.own_minor:
             return [Notice("plain", _("Nothing to claim"), _("There is no money left on this wristband."))]
         return notices
 
@@ -90,9 +99,9 @@ class Wording:
         return Notice("amber", _("{amount} is held back").format(amount=self.currency.format(amount_minor)), text)
 
     def _wristband_notices(self, statement: Statement) -> Iterator[Notice]:
-        if statement.crew_allowance_minor:
+        if allowance_minor := deducted_minor(statement.terms, Term.CREW_ALLOWANCE):
             allowance = _("You have a further {amount} for purchases. It is spent first, and is not paid out.")
-            amount = self.currency.format(statement.crew_allowance_minor)
+            amount = self.currency.format(allowance_minor)
             yield Notice("plain", _("Crew allowance"), allowance.format(amount=amount))
         if statement.unconfirmed_minor:
             unconfirmed = _("The wristband shows a credit of {amount}. It counts once the organiser has confirmed it.")
@@ -104,7 +113,7 @@ class Wording:
             yield self._hold_notice(statement.held_back_minor, held.format(amount=amount))
         if statement.is_replaced:
             text: str = _("Its balance was moved to a new wristband, which has its own access code.")
-            if statement.balance_minor:
+            if statement.own_minor:
                 text = sentences(text, _("To get the amount that is left here, contact the organiser."))
             yield Notice("amber", _("This wristband was replaced"), text)
         elif statement.is_blocked:

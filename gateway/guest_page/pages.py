@@ -98,7 +98,7 @@ class Pages:
             statement = visit.claims.statement
             context |= {
                 "wristband": _("Wristband {number}").format(number=wristband_number(statement.wristband)),
-                "balance": self._wording(visit).number(statement.balance_minor),
+                "balance": self._wording(visit).number(statement.own_minor),
                 "currency": visit.config.currency.code,
                 "ticket": visit.ticket,
             }

@@ -19,36 +19,38 @@ from mesh.payments.views.wristbands.movements import NEARBY_ENTRIES, Movement, a
 from mesh.payments.views.wristbands.payouts import SignedPayout
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import with_predecessors
+from mesh.payments.views.wristbands.terms import Term, Terms, balance_terms, deducted_minor
 
 
 @dataclass(frozen=True, slots=True)
 class Statement:
     wristband: bytes
-    balance_minor: int
-    """What a bank payout would pay if nothing held it back."""
+    terms: Terms
     movements: tuple[Movement, ...]
     """Oldest first."""
     payouts: tuple[SignedPayout, ...] = ()
     has_gaps: bool = False
     """True if the wristband was used at a device whose entries have not arrived."""
-    unexplained_minor: int = 0
-    """The net effect of those taps, as far as the wristband's records prove it."""
     is_blocked: bool = False
     is_replaced: bool = False
-    paid_before_minor: int = 0
-    """The amount that an offline till moved here, although the office had paid it out for the previous wristband."""
     unconfirmed_minor: int = 0
     """Top-ups that the balance does not include, because only unproven records show them."""
-    held_back_minor: int = 0
-    """The part of the balance that waits for a decision about a previous wristband."""
     has_cancelled_credit: bool = False
     """True if the balance includes ticket credit that the shop has cancelled."""
-    crew_allowance_minor: int = 0
-    """What the wristband can spend beyond `balance_minor`."""
+
+    @property
+    def held_back_minor(self) -> int:
+        """The part of `own_minor` that waits for a decision about a previous wristband."""
+        return deducted_minor(self.terms, Term.UNDECIDED_CHARGE)
+
+    @property
+    def own_minor(self) -> int:
+        """The page's balance: the guest's own money, of which the office may hold back some or all."""
+        return sum(self.terms.values()) + self.held_back_minor
 
     @property
     def may_be_owed(self) -> bool:
-        return bool(self.balance_minor or self.unconfirmed_minor)
+        return bool(self.own_minor or self.unconfirmed_minor)
 
 
 class GuestLedger(VenueLedger):
@@ -82,19 +84,15 @@ class GuestLedger(VenueLedger):
         self._rows.prefetch_entries((tx.log, max(0, tx.seq - NEARBY_ENTRIES), tx.seq + NEARBY_ENTRIES) for tx in taps)
         account, statement, movements = account_history(self._cases, wristband)
         return Statement(
-            wristband,
-            statement.own_minor,
-            tuple(movement for movement in movements if movement.delta_minor),
-            account.payouts,
-            statement.has_gaps,
-            statement.unposted_minor,
-            self._is_blocked(wristband, account),
-            bool(outgoing_reissues(account)),
-            statement.movable_minor - statement.owed_minor,
-            statement.unconfirmed_minor,
-            min(statement.own_minor, statement.held_back_minor),
-            self._has_cancelled_credit(wristband),
-            crew_allowance_minor=statement.crew_allowance_minor,
+            wristband=wristband,
+            terms=balance_terms(statement),
+            movements=tuple(movement for movement in movements if movement.delta_minor),
+            payouts=account.payouts,
+            has_gaps=statement.has_gaps,
+            is_blocked=self._is_blocked(wristband, account),
+            is_replaced=bool(outgoing_reissues(account)),
+            unconfirmed_minor=statement.unconfirmed_minor,
+            has_cancelled_credit=self._has_cancelled_credit(wristband),
         )
 
     def _has_cancelled_credit(self, wristband: bytes) -> bool:

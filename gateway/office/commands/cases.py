@@ -20,11 +20,10 @@ from gateway.office.commands.publish import (
     sync_with_devices,
 )
 from gateway.office.text import cases as cases_text
-from gateway.office.text.cases_find import find_by_number, find_by_top_up
+from gateway.office.text.cases_find import find_by_number, find_by_top_up, read_history
 from gateway.office.text.cases_json import (
     Fields,
     cases_document,
-    history_document,
     proof_fields,
     recorded_fields,
     show_document,
@@ -45,7 +44,7 @@ from mesh.office.manager import as_manager
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.service.cases import open_cases
 from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
-from mesh.payments.views.wristbands.cases import find_cases, prove_case, select_case, select_wristband
+from mesh.payments.views.wristbands.cases import find_cases, prove_case, select_case
 from mesh.payments.views.wristbands.evidence import InvalidProof, verify_proof
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.system.files import read_file, write_new_file
@@ -139,9 +138,8 @@ def show(name: str, *, as_json: bool, **location: Any) -> None:
 @network_options
 @json_option
 def history(number: str, *, as_json: bool, **location: Any) -> None:
-    """Show a wristband's balance and all its taps, with the tap ids for 'cases resolve --from'."""
-    with open_cases(_source_directory(**location)) as source:
-        document = history_document(source, select_wristband(source, number))
+    """Show a wristband's balance, what a payout would pay, and its taps, with their ids for 'cases resolve --from'."""
+    document = read_history(_source_directory(**location), number)
     _print(document, cases_text.history_lines, as_json=as_json)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+from collections.abc import Container
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -18,6 +19,7 @@ from gateway.office.tap_wording import TapWording
 from gateway.office.text.cases import (
     answer_lines,
     balance_notes,
+    case_notes,
     decision_advice,
     describe_guests_share,
     describe_operation,
@@ -29,6 +31,7 @@ from gateway.office.text.cases_find import search_top_ups
 from gateway.office.text.cases_json import Fields, show_document, tap_fields
 from gateway.office.text.charges import charge_lines, replacement_rows, with_late_cash
 from gateway.office.text.claims import claim_documents
+from gateway.office.text.guest_statement import payout_fields, related_wristbands, word_statement
 from gateway.office.wristband_search import search_wristband
 from mesh.core.kinds import Role
 from mesh.dashboard.text import wording_of
@@ -37,11 +40,10 @@ from mesh.messages import _, capitalise, message_of
 from mesh.office.adjustments.refunds import refundable_amounts
 from mesh.office.cases import RecordedAnswer, RecordedDecision, record_answer, record_charge, record_decision
 from mesh.office.payouts.claims import open_claims
-from mesh.office.payouts.holds import awaits_owner
+from mesh.office.payouts.holds import Outcome
+from mesh.office.payouts.selection import StoredClaim
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.service.cases import stored_cases
-from mesh.payments.views.night.holdings import entry_reader
-from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
 from mesh.payments.views.wristbands.cases import (
     CaseSource,
@@ -58,6 +60,7 @@ from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.questions import questions_of
 from mesh.payments.views.wristbands.refunds import refunds_by_tap
+from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import previous_wristbands
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
@@ -66,6 +69,7 @@ _WORDING: Final = {
     "operation": lambda tap: capitalise(describe_operation(tap)),
     "top_up_note": top_up_note,
     "balance_notes": balance_notes,
+    "case_notes": case_notes,
 }
 
 routes = Routes()
@@ -75,6 +79,8 @@ routes = Routes()
 def wristbands(visit: Visit) -> Page:
     query = {name: visit.query.get(name, "").strip() for name in _SEARCH_FIELDS}
     found: Fields = dict.fromkeys(("history", "ticket", "matches", "claims", "top_ups", "has_more", "problem"))
+    if any(query.values()):
+        _read_claims(visit, ())  # Indexing the claims is slow at first, so do that while the snapshot is free.
     with visit.replica() as replica:
         tills = sorted({device.name for device in replica.holdings.views.devices.all() if Role.TILL in device.roles})
         try:
@@ -82,13 +88,12 @@ def wristbands(visit: Visit) -> Page:
             if found["history"]:
                 card = bytes.fromhex(found["history"]["card"])
                 found |= _read_state(replica, card)
+                found |= _read_statement(visit, replica, found["history"])
                 found["taps"] = TapWording(stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings), [card])
         except LocalError as error:
             found["problem"] = message_of(error)
     if found["history"]:
         found["rows"] = _history_rows(found["history"])
-        with suppress(TapmeshError):  # The page then says that the claims are unreadable.
-            found["claims"] = _read_claims(visit, bytes.fromhex(found["history"]["card"]))
     context = {"query": query, "tills": tills, "within_minutes": WITHIN_MINUTES}
     latest = {"payments": replica.payments, "wording": wording_of(replica.report)}
     return Page("wristbands.html", **context, **latest, **found, **_WORDING)
@@ -114,23 +119,31 @@ def _read_state(replica: Replica, card: bytes) -> Fields:
     }
 
 
-def _read_claims(visit: Visit, card: bytes) -> list[tuple[int, str]]:
-    """Return only the time and status of each claim: bank details stay with the organiser."""
-    with open_claims(visit.venue) as claims:
-        stored = claims.store.load_of({card}, visit.office.claim_index)  # Slow at first, so the snapshot stays free.
-    if not stored:
-        return []
-    with visit.replica() as replica:
-        documents = claim_documents(replica.holdings.views, stored, show_accounts=False)
-        payable = assess_payable(replica.holdings.views, card, entry_reader(replica.holdings))
-        is_unconfirmed = all(awaits_owner(replica.holdings.views, claim) for claim in stored)
-        if payable.is_replaced:
-            unpaid = "reissued"
-        elif payable.holds or is_unconfirmed:
-            unpaid = "held"
-        else:
-            unpaid = "open"
-        return [(one["time_ms"], unpaid if one["status"] == "open" else one["status"]) for one in documents]
+def _read_statement(visit: Visit, replica: Replica, history: Fields) -> Fields:
+    card = bytes.fromhex(history["card"])
+    claims = _read_claims(visit, related_wristbands(replica.holdings, card))
+    payout = payout_fields(replica.holdings, card, claims)
+    statement = word_statement(history | {"payout": payout}, replica.config.currency.format)
+    if claims is None:
+        return {"statement": statement}
+    own = [stored for stored in claims if stored.claim.wristband == card]
+    if outgoing_reissues(replica.holdings.views.cards.account(card)):
+        unpaid = "reissued"
+    elif payout["outcome"] == Outcome.ON_HOLD:
+        unpaid = "held"
+    else:
+        unpaid = "open"
+    # Show only the time and status of each claim: bank details stay with the organiser.
+    documents = claim_documents(replica.holdings.views, own, show_accounts=False)
+    rows = [(claim["time_ms"], unpaid if claim["status"] == "open" else claim["status"]) for claim in documents]
+    return {"statement": statement, "claims": rows}
+
+
+def _read_claims(visit: Visit, wristbands: Container[bytes]) -> list[StoredClaim] | None:
+    """Return None if the claims are unreadable. The page then says so."""
+    with suppress(TapmeshError), open_claims(visit.venue) as claims:
+        return claims.store.load_of(wristbands, visit.office.claim_index)
+    return None
 
 
 def _search(venue: Path, replica: Replica, *, number: str, till: str, amount: str, at: str) -> Fields:

@@ -8,6 +8,7 @@ from typing import Final, TypeAlias
 
 from gateway.office.text.cases_json import Fields, tap_fields
 from gateway.office.text.charges import charge_lines, replacement_lines
+from gateway.office.text.guest_statement import statement_lines, term_notes
 from mesh.core.kinds import Operation
 from mesh.messages import _
 from mesh.office.cases import RecordedAnswer, RecordedDecision, RecordedTopUpCredit
@@ -59,7 +60,7 @@ def show_lines(document: Fields) -> Iterator[str]:
         state = "was replaced" if case["is_replaced"] else "is blocked" if case["is_blocked"] else "can pay again"
         credited = f", after a credit of {money(case['credited_minor'])}" if case["credited_minor"] else ""
         yield f"Wristband {case['wristband']} {state}. Balance: {money(case['balance_minor'])}{credited}."
-        yield from balance_notes(case, money)
+        yield from case_notes(case, money)
         for start in range(0, len(case["branches"]), _BRANCHES_PER_ROW):
             yield ""
             yield from _branch_table(case["branches"][start : start + _BRANCHES_PER_ROW], money)
@@ -113,6 +114,7 @@ def history_lines(history: Fields) -> Iterator[str]:
         if history[key]:
             yield f"That includes {money(history[key])} credited for {credit}."
     yield from balance_notes(history, money)
+    yield from statement_lines(history, money)
     rows = [_history_row(tap, money) for tap in history["taps"]]
     yield ""
     yield from format_table([("Tap", "Time", "Device", "Type", "Amount", "Chip balance"), *rows], "<<<<>><")
@@ -139,15 +141,13 @@ def balance_notes(account: Fields, money: _Money) -> Iterator[str]:
         yield _("The wristband shows a further credit of {amount}, which is not confirmed.").format(
             amount=money(account["unconfirmed_minor"])
         )
-    if account["crew_allowance_minor"]:
-        yield _("{amount} of the balance is a crew allowance, which is never paid out.").format(
-            amount=money(account["crew_allowance_minor"])
-        )
-    if account["held_back_minor"]:
-        yield _("{amount} is held back until the previous wristband's case is resolved.").format(
-            amount=money(account["held_back_minor"])
-        )
-    for branch in account.get("branches", ()):
+
+
+def case_notes(case: Fields, money: _Money) -> Iterator[str]:
+    """Explain the balance in a case, which has no room for the whole statement."""
+    yield from balance_notes(case, money)
+    yield from term_notes(case["terms"], money)
+    for branch in case["branches"]:
         if new := branch["replacement"]:
             used, left = money(new["used_minor"]), money(new["balance_minor"])
             yield _("Replacement {number} has spent or paid out {used}, and has {left} left.").format(

@@ -1,30 +1,68 @@
-"""The JSON document of `tapmesh cases find`."""
+"""The JSON documents of `tapmesh cases find` and `history`."""
 
 from __future__ import annotations
 
+from collections.abc import Container
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from gateway.office.text.cases_json import Fields, history_document, search_document
-from mesh.errors import LocalError
+from gateway.office.text.guest_statement import payout_fields, related_wristbands
+from mesh.errors import LocalError, TapmeshError
+from mesh.office.location import is_venue
+from mesh.office.payouts.claim_store import CLAIMS_FILE
+from mesh.office.payouts.claims import open_claims
+from mesh.office.payouts.selection import StoredClaim
 from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.service.cases import open_cases
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.reports.top_up_search import TopUpIndex, TopUpMatches, TopUpQuery, find_top_ups
-from mesh.payments.views.wristbands.cases import select_wristband
+from mesh.payments.views.wristbands.cases import CaseSource, select_wristband
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
+
+
+def read_history(directory: Path, number: str) -> Fields:
+    with open_cases(directory) as source:
+        return _with_payout(history_document(source, select_wristband(source, number)), source, directory)
 
 
 def find_by_number(directory: Path, number: str) -> Fields:
     with open_cases(directory) as source:
-        history = history_document(source, select_wristband(source, number))
+        history = _with_payout(history_document(source, select_wristband(source, number)), source, directory)
         return search_document(source, TopUpMatches((), has_more=False), history)
 
 
 def find_by_top_up(directory: Path, query: TopUpQuery, amount: str | None, limit: int) -> Fields:
     with open_holdings(directory) as holdings:
-        return search_top_ups(holdings, query, amount, limit)
+        document = search_top_ups(holdings, query, amount, limit)
+        if document["history"] is not None:
+            document["history"] = _with_payout(document["history"], HeldCases(holdings), directory)
+        return document
+
+
+def _with_payout(history: Fields, source: CaseSource, directory: Path) -> Fields:
+    """Add what a payout run would do. A ledger lacks the views that holds depend on."""
+    if not isinstance(source, HeldCases):
+        return history | {"payout": None}
+    card = bytes.fromhex(history["card"])
+    claims = _read_claims(directory, related_wristbands(source.holdings, card))
+    return history | {"payout": payout_fields(source.holdings, card, claims)}
+
+
+def _read_claims(directory: Path, wristbands: Container[bytes]) -> list[StoredClaim] | None:
+    """Return None unless this is the directory of an office's manager, and its claims can be read."""
+    directory = directory.resolve()
+    venue = directory.parent
+    if directory.name != MANAGER_DIRECTORY or not is_venue(venue):
+        return None
+    if not (venue / CLAIMS_FILE).exists():
+        return []  # Opening the store would create it.
+    with suppress(TapmeshError), open_claims(venue) as claims:
+        return claims.store.load_of(wristbands, {})
+    return None
 
 
 def search_top_ups(

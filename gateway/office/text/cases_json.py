@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, TypeAlias
 
@@ -40,6 +41,7 @@ from mesh.payments.views.wristbands.reimbursements import net_debit
 from mesh.payments.views.wristbands.replacements import previous_wristbands, with_successors
 from mesh.payments.views.wristbands.risk import SPENDING
 from mesh.payments.views.wristbands.statement import AccountStatement, wristband_statement
+from mesh.payments.views.wristbands.terms import balance_terms
 
 Fields: TypeAlias = dict[str, Any]
 _NO_ORDER: Final[Fields] = {"products": "", "is_top_up_correction": False}
@@ -70,6 +72,7 @@ def history_document(source: CaseSource, card: bytes) -> Fields:
         **_currency_fields(source),
         **_account_fields(card, account),
         **_balance_fields(account, statement),
+        "posted_terms": _posted_terms(account, movements),
         "reimbursed_minor": sum(credit.amount_minor for credit in account.borne if not credit.is_top_up),
         "cases": [case.id for case in cases_of(source, card)],
         "taps": [tap_fields(tap, account) | orders.get(tap.transaction, _NO_ORDER) for tap in list_taps(source, card)],
@@ -86,7 +89,17 @@ def _balance_fields(account: WristbandAccount, statement: AccountStatement) -> F
         "unconfirmed_minor": statement.unconfirmed_minor,
         "held_back_minor": statement.held_back_minor,
         "crew_allowance_minor": statement.crew_allowance_minor,
+        "terms": {term.value: amount_minor for term, amount_minor in balance_terms(statement).items()},
     }
+
+
+def _posted_terms(account: WristbandAccount, movements: Iterable[Movement]) -> dict[str, int]:
+    """Split the posted balance by the type of movement, in the order in which each type first occurs."""
+    sums = Counter[str]()
+    for movement in movements:
+        sums[movement.activity.name.lower()] += movement.delta_minor
+    sums["bank_payout"] = -paid_out_minor(account.payouts)
+    return {name: amount_minor for name, amount_minor in sums.items() if amount_minor}
 
 
 def _read_balance(source: CaseSource, card: bytes) -> Fields:

@@ -117,7 +117,12 @@ def totals_lines(amounts: Iterable[tuple[PayoutMethod, int]], currency: Currency
 
 
 def describe_hold(reason: Reason) -> str:
-    return advise(capitalise(REASON_TEXTS[reason]), ". ", _REMEDIES.get(reason, _SETTLE))
+    return advise(capitalise(REASON_TEXTS[reason]), ". ", remedy_for(reason))
+
+
+def remedy_for(reason: Reason) -> str:
+    """Tell the organiser how to lift a hold."""
+    return _REMEDIES.get(reason, _SETTLE)
 
 
 def held_lines(title: str, held: Sequence[HeldBack], currency: Currency) -> list[str]:

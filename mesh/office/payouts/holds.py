@@ -1,14 +1,15 @@
-"""Why a payout run holds back a claim, and what a guest may be owed beyond the payable balance."""
+"""The end of a guest's statement (:mod:`.views.wristbands.terms`): what a run pays, what it holds back, and why."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
+from mesh.messages import _
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.payee import find_fault
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim
@@ -30,6 +31,7 @@ from mesh.payments.views.wristbands.replacements import (
     previous_wristbands,
     with_predecessors,
 )
+from mesh.payments.views.wristbands.terms import Term, Terms, deduct
 
 
 class ClaimHold(StrEnum):
@@ -60,25 +62,29 @@ class ClaimHold(StrEnum):
 Reason: TypeAlias = Hold | ClaimHold
 REASON_TEXTS: Final[dict[Reason, str]] = {
     **{hold: HOLD_TEXTS[hold] for hold in Hold},
-    ClaimHold.COMPETING: "there are competing claims",
-    ClaimHold.UNKNOWN_WRISTBAND: "the office has no taps of this wristband",
-    ClaimHold.REPLACED_WRISTBAND: "the wristband was replaced, so a finder may have made the claim",
-    ClaimHold.LOST_WRISTBAND: "the wristband was reported lost, so a finder may have made the claim",
-    ClaimHold.RETURNED: "the bank returned or dropped the transfer",
-    ClaimHold.UNDECIDED_CHARGE: "this part of the balance was already spent with a previous wristband",
-    ClaimHold.OVERCHARGED: "a charge for a previous wristband has become too high, so the guest may be owed this too",
-    ClaimHold.NETTED_PURCHASES: "a previous wristband's purchases may be a finder's, so the guest may be owed this too",
-    ClaimHold.TICKET_OVERCHARGED: "ticket credit that was charged has become valid, so the guest is owed this too",
-    ClaimHold.STALE_ADJUSTMENT: "later entries have put an adjustment of this balance in doubt",
-    ClaimHold.REISSUED_AGAIN: "an older till moved money here that the first replacement had already used",
-    ClaimHold.UNFINISHED_TOP_UP: "a top-up or refund was interrupted, and the guest may be owed this amount too",
-    ClaimHold.CHARGED_CASH: "a previous wristband was paid this in cash, perhaps to a finder",
-    ClaimHold.REJECTED_CREDIT: "a stolen key could have made this credit, so it was rejected",
-    ClaimHold.EXPIRED: "this amount expired before it was claimed",
-    ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
-    ClaimHold.INVALID_ACCOUNT: "the account number is not valid",
-    ClaimHold.ABOVE_LIMIT: "the balance alone is above the limit for a run",
-    ClaimHold.WITHDRAWN: "the claim was corrected or rejected, or an earlier transfer was returned",
+    ClaimHold.COMPETING: _("there are competing claims"),
+    ClaimHold.UNKNOWN_WRISTBAND: _("the office has no taps of this wristband"),
+    ClaimHold.REPLACED_WRISTBAND: _("the wristband was replaced, so a claim may be a finder's"),
+    ClaimHold.LOST_WRISTBAND: _("the wristband was reported lost, so a claim may be a finder's"),
+    ClaimHold.RETURNED: _("the bank returned or dropped the transfer"),
+    ClaimHold.UNDECIDED_CHARGE: _("this part of the balance was already spent with a previous wristband"),
+    ClaimHold.OVERCHARGED: _(
+        "a charge for a previous wristband has become too high, so the guest may be owed this too"
+    ),
+    ClaimHold.NETTED_PURCHASES: _(
+        "a previous wristband's purchases may be a finder's, so the guest may be owed this too"
+    ),
+    ClaimHold.TICKET_OVERCHARGED: _("ticket credit that was charged has become valid, so the guest is owed this too"),
+    ClaimHold.STALE_ADJUSTMENT: _("later entries have put an adjustment of this balance in doubt"),
+    ClaimHold.REISSUED_AGAIN: _("an older till moved money here that the first replacement had already used"),
+    ClaimHold.UNFINISHED_TOP_UP: _("a top-up or refund was interrupted, and the guest may be owed this amount too"),
+    ClaimHold.CHARGED_CASH: _("a previous wristband was paid this in cash, perhaps to a finder"),
+    ClaimHold.REJECTED_CREDIT: _("a stolen key could have made this credit, so it was rejected"),
+    ClaimHold.EXPIRED: _("this amount expired before it was claimed"),
+    ClaimHold.NAME_NOT_LATIN: _("a SEPA transfer needs the holder's name in Latin letters"),
+    ClaimHold.INVALID_ACCOUNT: _("the account number is not valid"),
+    ClaimHold.ABOVE_LIMIT: _("the balance alone is above the limit for a run"),
+    ClaimHold.WITHDRAWN: _("the claim was corrected or rejected, or an earlier transfer was returned"),
 }
 
 
@@ -89,19 +95,57 @@ class HeldBack:
     reasons: tuple[Reason, ...]
 
 
-class Holds(NamedTuple):
-    reasons: tuple[Reason, ...]
-    """Each of these stops the whole payment."""
+class Outcome(StrEnum):
+    """What a run without limits does with a wristband."""
+
+    DUE = "due"
+    ON_HOLD = "on_hold"
+    NEEDS_CLAIM = "needs_claim"
+    NOTHING_DUE = "nothing_due"
+
+
+class GuestStatement(NamedTuple):
+    payable: Payable
+    claim: Claim | None
+    hold: HeldBack | None
+    """What stops the whole payment. Its amount includes what is unclaimed or has expired on replacements."""
     further: list[HeldBack]
     """Amounts outside the payable balance that the guest may be owed too. They are listed, and stop no payment."""
-    moved_minor: int
-    """What is unclaimed or has expired on the wristband's replacements."""
+
+    @property
+    def outcome(self) -> Outcome:
+        if self.hold is not None:
+            return Outcome.ON_HOLD
+        if not self.payable.amount_minor:
+            return Outcome.NOTHING_DUE
+        return Outcome.NEEDS_CLAIM if self.claim is None else Outcome.DUE
+
+    @property
+    def terms(self) -> Terms:
+        """All terms, from the posted balance on. Their sum is what a run pays now."""
+        match self.outcome:
+            case Outcome.ON_HOLD:
+                return deduct(self.payable.terms, Term.ON_HOLD, self.payable.amount_minor)
+            case Outcome.NEEDS_CLAIM:
+                return deduct(self.payable.terms, Term.NEEDS_CLAIM, self.payable.amount_minor)
+            case _:
+                return self.payable.terms
 
 
 class HoldFinder:
-    """Finds the holds of claimed wristbands. What needs a search of the whole event is read once."""
+    """Completes guests' statements. What needs a search of the whole event is read once.
 
-    def __init__(self, holdings: Holdings, read_entry: ReadEntry, claimed: Container[bytes]) -> None:
+    `claimed` is the result of `current_claims`. A caller that wants a single statement names its wristband as `only`,
+    which saves reading the entries of all others.
+    """
+
+    def __init__(
+        self,
+        holdings: Holdings,
+        read_entry: ReadEntry,
+        claimed: Mapping[bytes, tuple[StoredClaim, ClaimStatus]],
+        only: bytes | None = None,
+    ) -> None:
         views = holdings.views
         self._cards = views.cards
         self._views = views
@@ -112,7 +156,8 @@ class HoldFinder:
         for top_up in unfinished_top_ups(views):
             self._unfinished_minor[top_up.tap.card] += top_up.tap.amount_minor
         self._rejected_minor = Counter[bytes]()
-        for taps, posted in find_decided(views, read_entry):
+        wanted = None if only is None else set(with_predecessors(views.cards, only))
+        for taps, posted in find_decided(views, read_entry, lambda posted: wanted is None or posted.card in wanted):
             if taps.suspects:
                 self._rejected_minor[posted.card] += taps.draft.wristband_minor - posted.wristband_minor
         stale = stale_adjustments(views, holdings.batches, views.tickets)
@@ -124,22 +169,25 @@ class HoldFinder:
                 current_wristband = holders_of(views.cards, duplicate.load.body.card)[-1]
                 self._ticket_overcharged_minor[current_wristband] += duplicate.refundable_minor
 
-    def find(self, stored: StoredClaim, status: ClaimStatus, payable: Payable, *, allow_missing_taps: bool) -> Holds:
-        """Return the account's holds (spec/money.md, "What is payable"), followed by those of the claim."""
-        wristband = stored.claim.wristband
+    def statement(self, wristband: bytes, *, allow_missing_taps: bool = False) -> GuestStatement:
+        """Decide one wristband's payment: its whole payable balance, or nothing."""
+        payable = self._assess(wristband).without_excess_return()
         previous = previous_wristbands(self._cards, wristband)
+        # The account's holds (spec/money.md, "What is payable") come before those of the claim.
         reasons: list[Reason] = list(payable.holds)
         if allow_missing_taps and Hold.MISSING_TAPS in reasons:
             reasons.remove(Hold.MISSING_TAPS)
+        stored, status = self._claimed.get(wristband, (None, None))
+        moved_minor = 0 if stored is None else self._moved_minor(wristband)
         if status is ClaimStatus.COMPETING:
             reasons.append(ClaimHold.COMPETING)
         if wristband not in self._known:
             reasons.append(ClaimHold.UNKNOWN_WRISTBAND)
-        unclaimed = (new for new in current_replacements(self._cards, wristband) if new not in self._claimed)
-        moved_minor = sum(self._assess(new).amount_minor + expired_minor(self._cards.account(new)) for new in unclaimed)
         if status is ClaimStatus.RETURNED:
             if payable.amount_minor or moved_minor:
                 reasons.append(ClaimHold.RETURNED)
+        elif stored is None:
+            reasons += self._holds_of_future_claim(payable)
         elif payable.is_replaced:
             # Whoever found a lost wristband has its code, and must not get the money that reaches its account later.
             is_vouched_for = stored.decision is Decision.CHOSEN
@@ -149,13 +197,33 @@ class HoldFinder:
             reasons.append(ClaimHold.LOST_WRISTBAND)
         if any(card in self._with_stale_adjustment for card in (wristband, *previous)):
             reasons.append(ClaimHold.STALE_ADJUSTMENT)
-        if any(new in paid_again(self._cards, old) for old, (new, _) in previous.items()):
+        if any(new in paid_again(self._cards, old) for old, (new, _replaced) in previous.items()):
             reasons.append(ClaimHold.REISSUED_AGAIN)
-        reasons += payee_holds(stored.claim)
+        if stored is not None:
+            reasons += payee_holds(stored.claim)
 
+        hold = None
+        if reasons and not _is_paid_in_full(payable):
+            hold = HeldBack(wristband, payable.amount_minor + moved_minor, tuple(reasons))
         # What a previous wristband leaves open is listed only under the guest's current one.
-        previous_accounts = [] if payable.is_replaced else [account for _, account in previous.values()]
-        return Holds(tuple(reasons), self._further_amounts(payable, previous_accounts), moved_minor)
+        previous_accounts = [] if payable.is_replaced else [old.replaced for old in previous.values()]
+        claim = None if stored is None else stored.claim
+        return GuestStatement(payable, claim, hold, self._further_amounts(payable, previous_accounts))
+
+    def _moved_minor(self, wristband: bytes) -> int:
+        """Return what is unclaimed or has expired on the wristband's replacements."""
+        unclaimed = (new for new in current_replacements(self._cards, wristband) if new not in self._claimed)
+        return sum(self._assess(new).amount_minor + expired_minor(self._cards.account(new)) for new in unclaimed)
+
+    def _holds_of_future_claim(self, payable: Payable) -> tuple[ClaimHold, ...]:
+        """Return what would hold back any new claim, so that no statement promises that claiming is enough."""
+        if not payable.amount_minor:
+            return ()
+        if payable.is_replaced:
+            return (ClaimHold.REPLACED_WRISTBAND,)
+        if self._views.blocks.was_reported(payable.card, self._cards):
+            return (ClaimHold.LOST_WRISTBAND,)
+        return ()
 
     def _further_amounts(self, payable: Payable, previous: Sequence[ReplacedAccount]) -> list[HeldBack]:
         """List what waits for a manager. The first three amounts come from replacements (spec/money.md, "Charges")."""
@@ -188,6 +256,10 @@ class HoldFinder:
         expiry_minor = sum(expired_minor(account) for account in accounts)
         overdraft_minor = sum(max(0, -account.balance_minor) for account in accounts)
         return max(0, expiry_minor - overdraft_minor)
+
+
+def _is_paid_in_full(payable: Payable) -> bool:
+    return not payable.amount_minor and any(payout.debit_minor for payout in payable.payouts)
 
 
 def awaits_owner(views: DeviceViews, stored: StoredClaim) -> bool:

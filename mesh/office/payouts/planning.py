@@ -12,7 +12,7 @@ from mesh.core.text import format_list
 from mesh.office.payouts.bank_files import SEPA_CURRENCY
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.claim_checks import ClaimChecks
-from mesh.office.payouts.holds import HeldBack, HoldFinder
+from mesh.office.payouts.holds import GuestStatement, HeldBack, HoldFinder, Outcome
 from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.payouts.selection import StoredClaim, current_claims
 from mesh.office.traders.gap_nights import assign_nights
@@ -29,7 +29,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
 from mesh.payments.views.night.holdings import Holdings, entry_reader, has_ledger
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.payable import Payable, assess_payable
+from mesh.payments.views.payable import Payable
 from mesh.payments.views.ticket_tills import lost_tills
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.progress import show_step, track
@@ -82,22 +82,25 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
     payments: list[Payment] = []
     held: list[HeldBack] = []
     nothing_due = 0
-    for wristband, (stored, status) in track(claimed.items(), "Checking balances"):
-        payable = assess_payable(views, wristband, read_entry).without_excess_return()
-        holds = finder.find(stored, status, payable, allow_missing_taps=wristband in may_lack_taps)
-        has_payout = any(payout.debit_minor for payout in payable.payouts)
-        is_paid_in_full = has_payout and not payable.amount_minor
-        if holds.reasons and not is_paid_in_full:
-            held.append(HeldBack(wristband, payable.amount_minor + holds.moved_minor, holds.reasons))
-        elif payable.amount_minor:
-            payments.append(Payment(stored.claim, payable, payout_method(stored.claim, currency)))
-        elif not holds.further:
+    for wristband, (stored, _) in track(claimed.items(), "Checking balances"):
+        statement = finder.statement(wristband, allow_missing_taps=wristband in may_lack_taps)
+        if statement.hold is not None:
+            held.append(statement.hold)
+        elif statement.outcome is Outcome.DUE:
+            payments.append(Payment(stored.claim, statement.payable, payout_method(stored.claim, currency)))
+        elif not statement.further:
             nothing_due += 1
-        held += holds.further
+        held += statement.further
 
     runs = [payments] if payments else []
     obstacles = [*run_obstacles(holdings), *_replacement_obstacles(holdings)]
     return Plan(currency=currency, runs=runs, held=held, nothing_due=nothing_due, obstacles=obstacles)
+
+
+def guest_statement(holdings: Holdings, wristband: bytes, claims: Iterable[StoredClaim]) -> GuestStatement:
+    """Return what :func:`plan_run` decides for one wristband. `claims` must include those of its replacements."""
+    claimed = current_claims(claims, holdings.views.cards)
+    return HoldFinder(holdings, entry_reader(holdings), claimed, only=wristband).statement(wristband)
 
 
 def _estimates(holdings: Holdings, cards: Iterable[bytes] | None = None) -> list[ManagerAdjustment]:

@@ -8,6 +8,7 @@ from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.limits import AMOUNT_MINOR_MAX
+from mesh.messages import _
 from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.missing_taps import ReadEntry, wristband_source
@@ -21,6 +22,7 @@ from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout, ha
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import assess_replaced, with_predecessors
 from mesh.payments.views.wristbands.statement import AccountStatement, wristband_statement
+from mesh.payments.views.wristbands.terms import Term, Terms, balance_terms, deduct, deducted_minor
 
 
 class Hold(StrEnum):
@@ -41,36 +43,49 @@ class Hold(StrEnum):
 
 
 HOLD_TEXTS: Final = {
-    Hold.BLOCKED: "the wristband is blocked by an open case",
-    Hold.DOUBLE_REISSUE: "the balance comes from a wristband that was replaced twice",
-    Hold.MISSING_TAPS: "some of the wristband's taps have not arrived",
-    Hold.RESERVED: "money is reserved for an unfinished order, such as a cash payout",
-    Hold.DUPLICATE_CREDIT: "the balance includes a ticket's credit that was loaded twice or cancelled",
-    Hold.EXCESS_RETURN: "the balance includes a deposit from a reader that exceeded its cap on returns",
-    Hold.RIVAL_PAYOUT: "another run pays the same balance",
-    Hold.PAYOUT_IN_DOUBT: "a payout signed by a revoked or untrusted manager may already have paid the balance",
-    Hold.OVERDRAWN: "the balance has fallen since the payout was signed",
+    Hold.BLOCKED: _("the wristband is blocked by an open case"),
+    Hold.DOUBLE_REISSUE: _("the balance comes from a wristband that was replaced twice"),
+    Hold.MISSING_TAPS: _("some of the wristband's taps have not arrived"),
+    Hold.RESERVED: _("money is reserved for an unfinished order, such as a cash payout"),
+    Hold.DUPLICATE_CREDIT: _("the balance includes a ticket's credit that was loaded twice or cancelled"),
+    Hold.EXCESS_RETURN: _("the balance includes a deposit from a reader that exceeded its cap on returns"),
+    Hold.RIVAL_PAYOUT: _("another run pays the same balance"),
+    Hold.PAYOUT_IN_DOUBT: _("a payout signed by a revoked or untrusted manager may already have paid the balance"),
+    Hold.OVERDRAWN: _("the balance has fallen since the payout was signed"),
 }
 
 
 @dataclass(frozen=True, slots=True)
 class Payable:
     card: bytes
-    amount_minor: int
-    """What a payout would pay, if nothing holds it back. 0 for an unknown wristband."""
+    terms: Terms
     holds: tuple[Hold, ...]
     payouts: tuple[SignedPayout, ...]
     is_replaced: bool
-    held_back_minor: int = 0
-    """A further amount, which waits for a decision about a previous wristband."""
-    crew_allowance_minor: int = 0
-    """The rest of the balance, which is never paid out."""
     excess_return_minor: int = 0
     """The deposits that `Hold.EXCESS_RETURN` is about, as far as the balance has them."""
 
+    @property
+    def amount_minor(self) -> int:
+        """What a payout would pay, if nothing holds it back. 0 for an unknown wristband."""
+        return sum(self.terms.values())
+
+    @property
+    def held_back_minor(self) -> int:
+        """A further amount, which waits for a decision about a previous wristband."""
+        return deducted_minor(self.terms, Term.UNDECIDED_CHARGE)
+
+    @property
+    def crew_allowance_minor(self) -> int:
+        """The rest of the balance, which is never paid out."""
+        return deducted_minor(self.terms, Term.CREW_ALLOWANCE)
+
     def without_excess_return(self) -> Payable:
+        """Turn that hold into a deduction, so that a run pays the rest."""
+        if Hold.EXCESS_RETURN not in self.holds:
+            return self
         holds = tuple(hold for hold in self.holds if hold is not Hold.EXCESS_RETURN)
-        return replace(self, amount_minor=self.amount_minor - self.excess_return_minor, holds=holds)
+        return replace(self, terms=deduct(self.terms, Term.EXCESS_RETURN, self.excess_return_minor), holds=holds)
 
     def draft(self, run: bytes, claim: bytes, method: PayoutMethod, payee: bytes) -> BankPayout:
         """Return the body that pays `amount_minor`, which must not be 0."""
@@ -110,16 +125,15 @@ def _assess(views: DeviceViews, card: bytes, statement: AccountStatement) -> Pay
         Hold.RIVAL_PAYOUT: has_rivals(account.payouts),
         Hold.PAYOUT_IN_DOUBT: any(in_doubt_minor(member.payouts) for member in guest_accounts),
     }
-    held_back_minor = min(statement.own_minor, statement.held_back_minor)
-    amount_minor = min(statement.own_minor - held_back_minor, AMOUNT_MINOR_MAX)
+    terms = balance_terms(statement)
+    total_minor = sum(terms.values())
+    amount_minor = min(total_minor, AMOUNT_MINOR_MAX)  # An entry cannot state more.
     return Payable(
         card=card,
-        amount_minor=amount_minor,
+        terms=deduct(terms, Term.ABOVE_MAXIMUM, total_minor - amount_minor),
         holds=tuple(hold for hold, applies in reasons.items() if applies),
         payouts=account.payouts,
         is_replaced=bool(outgoing_reissues(account)),
-        held_back_minor=held_back_minor,
-        crew_allowance_minor=statement.crew_allowance_minor,
         excess_return_minor=min(amount_minor, excess_minor),
     )
 

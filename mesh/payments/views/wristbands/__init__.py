@@ -10,7 +10,8 @@ To audit the rules of docs/spec/money.md, read the modules in this order:
 2. `balance` allows for the taps whose entries are missing, which `gap_search` finds.
 3. `reissues`, `replacements` and `carry` follow the money to a new wristband. `late_purchases` and `replaced_account`
    find what is held back from it.
-4. `statement` combines these into what the guest is owed. :mod:`mesh.payments.views.payable` says when it is paid.
+4. `statement` combines these into what the guest is owed, and `terms` itemises that.
+   :mod:`mesh.payments.views.payable` says when it is paid.
 5. `cases`, `resolution` and `charges` prepare a manager's decisions. `risk` and `losses` report the cost to the venue.
 
 `view` and `ingest` keep a device's state as entries arrive, `caps` limits tills, and `evidence` has the proofs for

@@ -151,6 +151,7 @@ class WristbandAccount:
     """The balance and history of one wristband."""
 
     balance_minor: int
+    """The posted balance, which is the first term of a guest's statement (:mod:`.views.wristbands.terms`)."""
     counted: tuple[Transaction, ...]
     """Posted transactions, ordered by entry id."""
     uncounted: tuple[Transaction, ...]

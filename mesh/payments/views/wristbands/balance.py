@@ -57,6 +57,9 @@ class WristbandBalance(NamedTuple):
     """The net credit that only unproven records show. It is not part of the proven balance."""
     gaps: Sequence[HistoryGap]
     unproven: Sequence[HistoryGap]
+    in_doubt_minor: int
+    """The payouts that an untrusted manager may have made. This and the next amount are proven, but not available."""
+    invalid_replacements_minor: int
 
     @property
     def exact_minor(self) -> int | None:
@@ -95,7 +98,9 @@ def compute_balance(
     if debits.unproven_gaps:
         ceiling_minor = _on_chip_minor(cards, card, gaps) + _not_on_chip_minor(account, gaps)
         proven_minor = min(proven_minor, ceiling_minor)
-    possibly_paid_minor = in_doubt_minor(account.payouts) + _spent_from_invalid_reissues(cards, card, but_for=into)
+    doubtful_payouts_minor = in_doubt_minor(account.payouts)
+    invalid_replacements_minor = _spent_from_invalid_reissues(cards, card, but_for=into)
+    possibly_paid_minor = doubtful_payouts_minor + invalid_replacements_minor
     return WristbandBalance(
         posted_minor=account.balance_minor,
         apparent_minor=account.balance_minor - debits.apparent_minor,
@@ -105,6 +110,8 @@ def compute_balance(
         unconfirmed_minor=max(0, -debits.unproven_minor),
         gaps=gaps,
         unproven=debits.unproven_gaps,
+        in_doubt_minor=doubtful_payouts_minor,
+        invalid_replacements_minor=invalid_replacements_minor,
     )
 
 

@@ -44,7 +44,7 @@ class MissingWrite:
 @dataclass(frozen=True, slots=True)
 class AccountStatement:
     balance_minor: int
-    """Credits minus posted and provisional debits."""
+    """The posted balance, less `provisional_minor`. What the guest is owed is `owed_minor`."""
     provisional_minor: int
     missing: tuple[MissingWrite, ...]
     newest: bytes
@@ -63,6 +63,16 @@ class AccountStatement:
     """Spending with a previous wristband that a manager may still charge to this one."""
     crew_allowance_minor: int = 0
     """The part of `movable_minor` that only buys goods."""
+    in_doubt_minor: int = 0
+    """The payouts that a revoked or untrusted manager may have made."""
+    invalid_replacements_minor: int = 0
+    """What was spent with replacements whose reissue has become invalid."""
+    rejected_replacements_minor: int = 0
+    """What is left on replacements that a manager has rejected."""
+
+    @property
+    def posted_minor(self) -> int:
+        return self.balance_minor + self.provisional_minor
 
     @property
     def held_back_minor(self) -> int:
@@ -131,7 +141,8 @@ def account_statement(cards: Wristbands, card: bytes, witnesses: Collection[Witn
     skips_disputed = rules_of(account.rules).reissues_from_deducted_records
     deducted = {gap.data for gap in balance.gaps if not (gap.is_disputed and skips_disputed)}
     newest = newest_record(deducted.union(written for txn, written in cards.taps(card) if txn.operation != MOVED_AWAY))
-    available_minor = balance.available_minor + _rejected_replacements_minor(cards, card)
+    rejected_replacements_minor = _rejected_replacements_minor(cards, card)
+    available_minor = balance.available_minor + rejected_replacements_minor
     # A wristband whose first top-up was interrupted has no record, and is known once a manager has credited that.
     is_known = bool(newest or credited_top_ups(account))
     return AccountStatement(
@@ -146,6 +157,9 @@ def account_statement(cards: Wristbands, card: bytes, witnesses: Collection[Witn
         unconfirmed_minor=balance.unconfirmed_minor,
         undecided_minor=held_back_minor(cards, card),
         crew_allowance_minor=min(max(0, available_minor), crew_allowance_minor(cards, card)),
+        in_doubt_minor=balance.in_doubt_minor,
+        invalid_replacements_minor=balance.invalid_replacements_minor,
+        rejected_replacements_minor=rejected_replacements_minor,
     )
 
 

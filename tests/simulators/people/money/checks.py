@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 import random
 from collections.abc import Iterable
+from datetime import UTC
 from functools import cache
 from typing import Any, Final
 
 from click.testing import CliRunner
 
+from gateway.guest_page.overview import Wording
 from gateway.guest_page.statement import GuestLedger
 from gateway.office.commands.exposure import exposure
 from gateway.settlement.accounting.authorisation import decide_reissue
@@ -122,9 +124,13 @@ def check_guest_page(festival: Festival) -> None:
     for _, band in festival.wristbands():
         if (statement := page.statement(festival.counters.cards[band])) is not None:
             payable = festival.payable(band)
-            shown, owed = statement.balance_minor, payable.amount_minor + payable.held_back_minor
+            shown, owed = statement.own_minor, payable.amount_minor + payable.held_back_minor
             message = f"for {band.name}, the guest page shows {euros(shown)}, and the office {euros(owed)}"
             festival.require(shown == owed, Assertion.BALANCES_AGREE, message)
+            rows = Wording(event_config(festival.office.views).currency, "en", UTC).history(statement)
+            listed = sum(int(row.amount.replace("\N{MINUS SIGN}", "-").replace(".", "")) for row in rows)
+            message = f"for {band.name}, the guest page shows {euros(shown)}, and its rows make {euros(listed)}"
+            festival.require(listed == shown, Assertion.STATEMENT_TRUE, message)
 
 
 # -- Once the logs have met --------------------------------------------------------------------------------------------
