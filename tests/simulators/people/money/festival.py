@@ -68,6 +68,7 @@ class Assertion(IntEnum):
     SALES_TRUE = auto()
     PREVIEW_TRUE = auto()
     VERDICT_TRUE = auto()
+    STATEMENT_TRUE = auto()
 
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")
@@ -114,6 +115,8 @@ class Festival:
         """What the help desk has told the owners of blocked wristbands."""
         self.desks: dict[int, Desk] = {}
         self.releases: dict[str, Release] = {}
+        self.stated: dict[bytes, dict[bytes, int]] = {}
+        """For each payout run, what each wristband's page stated just before it was signed."""
         self.open_drawers: set[Bar] = set()
         self.rung_up_at_count: dict[str, int] = {}
         self.has_stopped_clock = False

@@ -27,7 +27,7 @@ from mesh.office.payouts.selection import Decision, StoredClaim
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.wristbands.payouts import PayoutState
 from tests.simulators.people.bank import BankTransfer
-from tests.simulators.people.money import adjustments
+from tests.simulators.people.money import adjustments, statements
 from tests.simulators.people.money.desk import Crash, Desk
 from tests.simulators.people.money.festival import ACTIONS, TODAY, Festival, Release, action
 from tests.simulators.people.money.steps import Step, pick
@@ -198,8 +198,11 @@ def restore_laptop(festival: Festival, step: Step) -> None:
 
 
 def _sign(festival: Festival, desk: Desk, limits: RunLimits) -> None:
-    plan = apply_limits(plan_run(desk.station.as_holdings(), festival.claims), limits)
+    holdings = desk.station.as_holdings()
+    unlimited = plan_run(holdings, festival.claims)
+    plan = apply_limits(unlimited, limits)
     run_ids = [festival.rng.randbytes(16) for _ in plan.runs]
+    festival.stated |= dict.fromkeys(run_ids, statements.read_statements(festival, holdings, unlimited))
     if limits.transfers:
         festival.bank.limits |= dict.fromkeys(map(short_id, run_ids), limits.transfers)
     if plan.runs or plan.held:
@@ -230,6 +233,7 @@ def _export(festival: Festival, desk: Desk, days: int = 0) -> None:
         festival.story.append(f"{desk.name} submits run {name}: {[one.body.amount_minor for one in files.payouts]}")
         bank.submit(name, files.xml)
         bank.submit(name, files.csv)
+    statements.check_transfers(festival, desk.station.as_holdings(), bank.transfers[before:])
     for transfer in bank.transfers[before:]:
         if guest := _payee(festival, transfer):
             deal, release = (
