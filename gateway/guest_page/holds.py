@@ -6,7 +6,7 @@ from typing import Final
 
 from gateway.guest_page.claims import WristbandClaims
 from mesh.messages import _
-from mesh.office.payouts.holds import ClaimHold
+from mesh.office.payouts.holds import BEYOND_BALANCE, ClaimHold
 from mesh.payments.views.payable import Hold
 
 _UNCONFIRMED: Final = _(
@@ -25,18 +25,6 @@ _ADVICE: Final[dict[str, str]] = {
     ClaimHold.INVALID_ACCOUNT: _("The account number is not valid. Check your bank details and claim again."),
 }
 _ABOUT_DETAILS: Final = frozenset({ClaimHold.NAME_NOT_LATIN, ClaimHold.INVALID_ACCOUNT})
-_BEYOND_BALANCE: Final = frozenset(
-    {
-        ClaimHold.OVERCHARGED,
-        ClaimHold.NETTED_PURCHASES,
-        ClaimHold.TICKET_OVERCHARGED,
-        ClaimHold.UNFINISHED_TOP_UP,
-        ClaimHold.CHARGED_CASH,
-        ClaimHold.REJECTED_CREDIT,
-        ClaimHold.EXPIRED,
-    }
-)
-"""These concern a further amount, and do not stop the balance from being paid."""
 _FROM_LEDGER: Final = frozenset(
     {Hold.BLOCKED, Hold.DOUBLE_REISSUE, Hold.MISSING_TAPS, ClaimHold.REPLACED_WRISTBAND, ClaimHold.UNDECIDED_CHARGE}
 )
@@ -50,7 +38,7 @@ def find_holds(claims: WristbandClaims) -> dict[str, int]:
         hold.reason: hold.amount_minor
         for hold in claims.holds
         if hold.reason not in _FROM_LEDGER
-        and (statement.may_be_owed or hold.reason in _BEYOND_BALANCE)
+        and (statement.may_be_owed or hold.reason in BEYOND_BALANCE)
         and not (hold.reason in _ABOUT_DETAILS and newest_ms > hold.claimed_ms)
     }
     if statement.has_gaps and statement.own_minor and (claims.open or claims.holds):
@@ -68,4 +56,4 @@ def will_be_paid(claims: WristbandClaims) -> bool:
     """Return True if nothing is known that would keep the balance out of the next run."""
     statement = claims.statement
     is_doubtful = statement.is_blocked or statement.is_replaced or claims.are_competing
-    return not is_doubtful and find_holds(claims).keys() <= _BEYOND_BALANCE
+    return not is_doubtful and find_holds(claims).keys() <= BEYOND_BALANCE

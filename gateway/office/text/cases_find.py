@@ -9,6 +9,7 @@ from pathlib import Path
 
 from gateway.office.text.cases_json import Fields, history_document, search_document
 from gateway.office.text.guest_statement import payout_fields, related_wristbands
+from mesh.core.kinds import Role
 from mesh.errors import LocalError, TapmeshError
 from mesh.office.location import is_venue
 from mesh.office.payouts.claim_store import CLAIMS_FILE
@@ -45,7 +46,7 @@ def find_by_top_up(directory: Path, query: TopUpQuery, amount: str | None, limit
 
 def _with_payout(history: Fields, source: CaseSource, directory: Path) -> Fields:
     """Add what a payout run would do. A ledger lacks the views that holds depend on."""
-    if not isinstance(source, HeldCases):
+    if not isinstance(source, HeldCases) or Role.SETTLEMENT in source.holdings.certificate.roles:
         return history | {"payout": None}
     card = bytes.fromhex(history["card"])
     claims = _read_claims(directory, related_wristbands(source.holdings, card))

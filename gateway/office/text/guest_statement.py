@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from gateway.office.text.cases_json import Fields
 from gateway.office.text.payouts import remedy_for
 from mesh.messages import _, capitalise, sentences, with_full_stop
-from mesh.office.payouts.holds import REASON_TEXTS, ClaimHold, HeldBack, Outcome, Reason
+from mesh.office.payouts.holds import BEYOND_BALANCE, REASON_TEXTS, ClaimHold, HeldBack, Outcome, Reason
 from mesh.office.payouts.planning import guest_statement
 from mesh.office.payouts.selection import StoredClaim
 from mesh.payments.formatting.table import format_table
@@ -133,9 +133,12 @@ def word_statement(history: Fields, money: _Money) -> StatementText:
     if payout is None:
         amount_minor = sum(history["terms"].values())
         verdict = f"A payout run would pay at most {money(amount_minor)}."
-        remarks = "The ledger knows neither holds nor claims, so run this at the office for the exact amount."
-        rows = [*_term_rows(history, history["terms"]), TermRow("Payable before holds", amount_minor, is_sum=True)]
-        return StatementText(verdict, remarks, [], rows)
+        remarks = "The ledger knows no claims and few holds, so run this at the office for the exact amount."
+        rows = [*_term_rows(history, history["terms"]), TermRow("Payable at most", amount_minor, is_sum=True)]
+        holds = []
+        if undecided_minor := -history["terms"].get(Term.UNDECIDED_CHARGE, 0):
+            holds.append(_word_hold(undecided_minor, [ClaimHold.UNDECIDED_CHARGE], money))
+        return StatementText(verdict, remarks, holds, rows)
 
     terms = dict(payout["terms"])
     # Before a claim, the useful figure is what claiming would bring.
@@ -143,7 +146,9 @@ def word_statement(history: Fields, money: _Money) -> StatementText:
     total = _("Payable with a valid claim") if unclaimed_minor else _("The next run pays")
     rows = [*_term_rows(history, terms), TermRow(total, sum(terms.values()), is_sum=True)]
     remarks = sentences(*_remarks(history, payout, money))
-    return StatementText(_verdict(payout, money), remarks, list(_holds(payout, money)), rows)
+    all_holds = filter(None, (payout["hold"], *payout["further_holds"]))
+    holds = [_word_hold(hold["amount_minor"], hold["reasons"], money) for hold in all_holds]
+    return StatementText(_verdict(payout, money), remarks, holds, rows)
 
 
 def _verdict(payout: Fields, money: _Money) -> str:
@@ -186,14 +191,14 @@ def _remarks(history: Fields, payout: Fields, money: _Money) -> Iterator[str]:
         yield _("Claims are not known here, and may change this.")
 
 
-def _holds(payout: Fields, money: _Money) -> Iterator[HoldText]:
-    if (hold := payout["hold"]) is not None:
-        amount = money(hold["amount_minor"])
-        headline = _("{amount} is held back").format(amount=amount) if hold["amount_minor"] else _("On hold")
-        yield HoldText(headline, [_word_reason(name) for name in hold["reasons"]])
-    for further in payout["further_holds"]:
-        headline = _("Up to {amount} more is held back").format(amount=money(further["amount_minor"]))
-        yield HoldText(headline, [_word_reason(name) for name in further["reasons"]])
+def _word_hold(amount_minor: int, reasons: Sequence[str], money: _Money) -> HoldText:
+    if not amount_minor:
+        headline: str = _("On hold")
+    elif BEYOND_BALANCE.issuperset(reasons):
+        headline = _("Up to {amount} more is held back").format(amount=money(amount_minor))
+    else:
+        headline = _("{amount} is held back").format(amount=money(amount_minor))
+    return HoldText(headline, [_word_reason(name) for name in reasons])
 
 
 def _word_reason(name: str) -> ReasonText:

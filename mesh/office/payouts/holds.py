@@ -86,6 +86,18 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.ABOVE_LIMIT: _("the balance alone is above the limit for a run"),
     ClaimHold.WITHDRAWN: _("the claim was corrected or rejected, or an earlier transfer was returned"),
 }
+BEYOND_BALANCE: Final = frozenset(
+    {
+        ClaimHold.OVERCHARGED,
+        ClaimHold.NETTED_PURCHASES,
+        ClaimHold.TICKET_OVERCHARGED,
+        ClaimHold.UNFINISHED_TOP_UP,
+        ClaimHold.CHARGED_CASH,
+        ClaimHold.REJECTED_CREDIT,
+        ClaimHold.EXPIRED,
+    }
+)
+"""These concern a further amount, and do not stop the balance from being paid."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.full
 NOTHING_NOW = "A payout run would pay nothing now."
 EXPECTED = {
     "excess return": (
-        "The next payout run pays EUR 50.00. Up to EUR 12.00 more is held back",
+        "The next payout run pays EUR 50.00. EUR 12.00 is held back",
         "exceeded its cap on returns. It is paid only if the organiser approves it.",
         "Posted balance 62.00 Deposits returned above a register's cap -12.00 The next run pays 50.00",
     ),
@@ -46,7 +46,7 @@ EXPECTED = {
     "lost and unclaimed": (f"{NOTHING_NOW} EUR 50.00 is held back", "must confirm the owner"),
     "replaced": (f"{NOTHING_NOW} The balance is paid through the replacement.", "Overdraft, counted as zero +4.50"),
     "replacement": (
-        "The next payout run pays EUR 45.50. Up to EUR 4.50 more is held back",
+        "The next payout run pays EUR 45.50. EUR 4.50 is held back",
         "already spent with a previous wristband. A manager must resolve the case",
     ),
     "duplicate credit": (f"{NOTHING_NOW} EUR 80.00 is held back", "loaded twice or cancelled. The organiser settles"),
@@ -125,7 +125,7 @@ def test_history_and_find_print_the_statement(event):
     number, directory = event.bands["excess return"].card.hex(), event.office / "manager"
     for words in (("history", number), ("find", number)):
         text = " ".join(tapmesh("cases", *words, "--dir", directory).split())
-        assert "Balance: EUR 62.00. The next payout run pays EUR 50.00. Up to EUR 12.00 more is held back" in text
+        assert "Balance: EUR 62.00. The next payout run pays EUR 50.00. EUR 12.00 is held back" in text
         assert "run 'tapmesh venue limits'" in text and "register's cap EUR -12.00 The next run pays EUR 50.00" in text
 
 
@@ -143,7 +143,7 @@ def test_ledger_has_the_same_terms_and_promises_no_amount(event):
         at_ledger = history_document(event.ledger.reports.cases(), band.card)
         assert at_ledger["terms"] == history_of(band, event.office / "manager")["terms"]
     lines = history_lines(history_document(event.ledger.reports.cases(), event.bands["excess return"].card))
-    assert "would pay at most EUR 62.00. The ledger knows neither holds nor claims" in " ".join(lines)
+    assert "would pay at most EUR 62.00. The ledger knows no claims and few holds" in " ".join(lines)
 
 
 def test_case_names_its_deductions():

@@ -182,7 +182,11 @@ def test_wristband_is_found_by_number_or_top_up_on_a_device_a_ledger_and_at_the_
     number, device = wristband_number(band.card), ("--dir", device_with(scene, tmp_path / "device"))
     ledger, office = ledger_with(scene, tmp_path / "ledger"), office_with(scene, tmp_path / "office")
     history = json.loads(run("history", number, *device, "--json"))
-    for place in (device, ("--dir", ledger), ("--venue", office, *OFFLINE)):
+    payout = history["payout"]
+    assert payout["terms"] == {"posted": 1350, "needs_claim": -1350} and not payout["knows_claims"]
+    payouts = {device: payout, ("--dir", ledger): None, ("--venue", office, *OFFLINE): payout | {"knows_claims": True}}
+    for place, payout in payouts.items():
+        history["payout"] = payout
         found = json.loads(run("find", "--till", "till", "--amount", "20,00", "--at", "9:20", *place, "--json"))
         assert [(row["wristband"], row["balance_minor"]) for row in found["top_ups"]] == [(number, 1350)]
         assert found["history"] == history == json.loads(run("find", number, *place, "--json"))["history"]
