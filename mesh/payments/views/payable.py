@@ -42,7 +42,7 @@ class Hold(StrEnum):
     """Only for a signed payout: its account no longer covers it."""
 
 
-HOLD_TEXTS: Final = {
+HOLD_TEXTS: Final[dict[Hold, str]] = {
     Hold.BLOCKED: _("the wristband is blocked by an open case"),
     Hold.DOUBLE_REISSUE: _("the balance comes from a wristband that was replaced twice"),
     Hold.MISSING_TAPS: _("some of the wristband's taps have not arrived"),
