@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,12 +26,16 @@ class OpenApproval:
     """True if a till may have paid it out in cash, and will never say so. A thief's payout would not count."""
 
 
-def find_open_approvals(views: DeviceViews, number: str | None = None) -> list[OpenApproval]:
-    """Return those of the wristband with this number, or of all. Raises `NoSuchWristband`."""
-    if number is None:
+def find_open_approvals(
+    views: DeviceViews, number: str | None = None, *, only: Collection[bytes] | None = None
+) -> list[OpenApproval]:
+    """Return those of the wristband with this number, of `only` these ids, or of all. Raises `NoSuchWristband`."""
+    if number is not None:
+        only = [find_wristband(number, views.cards.cards())]
+    if only is None:
         approvals = views.approvals.all_open()
     else:
-        approvals = views.approvals.open(find_wristband(number, views.cards.cards()))
+        approvals = [approval for card in only for approval in views.approvals.open(card)]
     tills = lost_tills(views) if approvals else []
     lost = {key_id(till.log_key) for till in tills if not views.returns.is_missing(till.serial)}
     return [OpenApproval(approval, _device_name(views, approval), approval.device in lost) for approval in approvals]

@@ -22,8 +22,9 @@ from typing import Final
 
 from mesh.core.kinds import Kind, Operation
 from mesh.core.text import format_list
+from mesh.messages import Message, _, join, message_of, sentences, with_full_stop
 from mesh.office.cases import case_entries
-from mesh.office.closing.outcome import OPEN, Answers, Outcome
+from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
 from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
@@ -46,12 +47,12 @@ from mesh.progress import track
 _REGISTERS_SHOWN: Final = 3
 
 
-def case_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
+def case_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
     """Yield a row for each open question. The caller folds a row's entries before it takes the next."""
     cards = holdings.views.cards
     drafter = _CaseDrafter(holdings, answers)
     # A charge passes along a guest's wristbands, so the oldest comes first.
-    in_doubt = {*cards.case_candidates(), *holdings.views.blocks.all_blocked(cards)}
+    in_doubt = {*cards.case_candidates(), *holdings.views.blocks.all_blocked(cards)} if only is None else only
     candidates = sorted(in_doubt, key=lambda card: (len(cards.predecessors(card)), card))
     for card in track(candidates, "Checking cases"):
         yield from drafter.undo_repeated_reissue(card)
@@ -84,7 +85,8 @@ class _CaseDrafter:
             try:
                 answer = draft_answer(self._source, question, row.chosen, self._config)
             except CannotResolve as refusal:
-                yield replace(row, chosen=OPEN, detail=f"{row.detail} It stays open: {refusal}.")
+                reason = _("It stays open: {reason}.").format(reason=message_of(refusal))
+                yield replace(row, chosen=OPEN, detail=sentences(row.detail, reason))
                 return
             if answer.charge is not None:
                 row = self._name_cash(row, answer.charge)
@@ -97,8 +99,10 @@ class _CaseDrafter:
         if added_minor <= 0:
             return row
         amount = self._config.currency.format(added_minor)
-        note = f"The guest is charged {amount} for a cash payout after the replacement, which may have been a finder's."
-        return replace(row, detail=f"{row.detail} {note}")
+        note = _(
+            "The guest is charged {amount} for a cash payout after the replacement, which may have been a finder's."
+        )
+        return replace(row, detail=sentences(row.detail, note.format(amount=amount)))
 
     def _next_question(self, card: bytes, asked: set[str]) -> Question | None:
         for question in questions_of(self._source, card):
@@ -116,15 +120,15 @@ class _CaseDrafter:
     def _describe(self, question: Question) -> Outcome:
         """Return a question's row, without its effect."""
         money = self._config.currency.format
-        detail = "Its balance changed after it was replaced."
+        detail: str = _("Its balance changed after it was replaced.")
         if question.use is not None:
             detail = self._describe_block(question.use)
         elif question.case is not None:
             branches = (
-                f"{money(branch.spent_minor)} {_describe_use(branch)} at {branch.taps[0].device}"
+                _describe_use(branch).format(amount=money(branch.spent_minor), device=branch.taps[0].device)
                 for branch in question.case.branches
             )
-            detail = f"{'; '.join(branches)}."
+            detail = with_full_stop(join("; ", branches))
         return Outcome(
             id=question.id,
             topic=question.topic,
@@ -139,10 +143,12 @@ class _CaseDrafter:
         money = self._config.currency.format
         registers = sorted({self._source.genesis(tap.log).certificate.name for tap in use.undecided})
         places = format_list(registers, _REGISTERS_SHOWN)
-        text = f"{money(gross_debit(use.undecided))} was spent at {places} after it was blocked as lost."
-        if use.cash_minor:
-            text += f" That includes {money(use.cash_minor)} in cash."
-        return f"{text} At most {money(self._config.caps.copy_minor)} is reimbursed."
+        spent = _("{amount} was spent at {places} after it was blocked as lost.")
+        return sentences(
+            spent.format(amount=money(gross_debit(use.undecided)), places=places),
+            _("That includes {amount} in cash.").format(amount=money(use.cash_minor)) if use.cash_minor else "",
+            _("At most {amount} is reimbursed.").format(amount=money(self._config.caps.copy_minor)),
+        )
 
     def undo_repeated_reissue(self, card: bytes) -> Iterator[Outcome]:
         """Cover the first replacement's overdraft with the money that an older till moved to a second one."""
@@ -164,8 +170,8 @@ class _CaseDrafter:
             id=row_id,
             topic=Topic.DOUBLE_REISSUE,
             card=card,
-            detail="An older till moved money that the first replacement had already used.",
-            options={"charge": "Charge the second replacement", "venue": "The venue bears it"},
+            detail=_("An older till moved money that the first replacement had already used."),
+            options={"charge": _("Charge the second replacement"), "venue": "The venue bears it"},
             chosen=chosen,
             entries=[self._correct(new, amount_minor) for new, amount_minor in sorted(changes.items()) if amount_minor],
             guest_minor=-charged_minor,
@@ -180,8 +186,8 @@ class _CaseDrafter:
         return Kind.MANAGER_ADJUSTMENT, replace(body, wristband_minor=amount_minor).encode()
 
 
-def _describe_use(branch: Branch) -> str:
+def _describe_use(branch: Branch) -> Message:
     if branch.is_reissue:
-        return "moved"
+        return _("{amount} moved at {device}")
     has_payout = any(tap.transaction.operation == Operation.PAYOUT for tap in branch.taps)
-    return "used, with a cash payout," if has_payout else "spent"
+    return _("{amount} used, with a cash payout, at {device}") if has_payout else _("{amount} spent at {device}")

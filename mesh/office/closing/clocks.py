@@ -12,7 +12,7 @@ from typing import Final
 
 from mesh.core.text import format_list
 from mesh.office.cases import case_entries
-from mesh.office.closing.outcome import OPEN, Answers, Outcome
+from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
 from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.views.night.cases import HeldCases
@@ -39,7 +39,8 @@ def clock_row_id(card: bytes) -> str:
     return f"{card.hex()}-clock"
 
 
-def clock_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
+def clock_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
+    assert only is None, "the evidence about clocks is the whole event's"
     source = HeldCases(holdings)
     money = event_config(holdings.views).currency.format
     for spending in find_misdated_spending(holdings):

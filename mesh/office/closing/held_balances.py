@@ -17,8 +17,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from mesh.core.kinds import Kind
+from mesh.messages import _
 from mesh.office.approvals import find_open_approvals
-from mesh.office.closing.outcome import OPEN, Answers, Outcome, as_entries
+from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope, as_entries
 from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.charges import draft_ticket_charge
 from mesh.office.traders.lost_tills import LOST_PAYOUT_NOTE
@@ -32,21 +33,23 @@ from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.stale_adjustments import is_obsolete_correction, stale_adjustments
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.ticket_tills import lost_tills
-from mesh.payments.views.tickets.duplicates import all_duplicates
+from mesh.payments.views.tickets.duplicates import all_duplicates, duplicates_on
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
 
 
-def reservation_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
+def reservation_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
     money = event_config(holdings.views).currency.format
-    for reserved in find_open_approvals(holdings.views):
+    for reserved in find_open_approvals(holdings.views, only=only):
         approval = reserved.approval
         row_id = reservation_id(approval)
         row = Outcome(
             id=row_id,
-            topic="Reserved amounts",
+            topic=_("Reserved amounts"),
             card=approval.card,
-            detail=f"{reserved.device_name} reserved {money(approval.amount_minor)}, but no entry uses it.",
-            options={"release": "Release it to the guest"},
+            detail=_("{device} reserved {amount}, but no entry uses it.").format(
+                device=reserved.device_name, amount=money(approval.amount_minor)
+            ),
+            options={"release": _("Release it to the guest")},
             chosen="release",
             entries=[(Kind.APPROVAL_RELEASE, approval.encode_release())],
         )
@@ -90,10 +93,10 @@ def _draft_lost_payout(holdings: Holdings, approval: Approval) -> ManagerAdjustm
     )
 
 
-def ticket_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
+def ticket_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
     views = holdings.views
     money = event_config(views).currency.format
-    for duplicate in list(all_duplicates(views.tickets)):
+    for duplicate in list(all_duplicates(views.tickets) if only is None else duplicates_on(views.tickets, only)):
         if not duplicate.open_minor:
             continue
         row_id = duplicate.load.entry_id.hex()[:12]
@@ -102,16 +105,19 @@ def ticket_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
         if chosen == "waive":
             charge = replace(charge, wristband_minor=0)
         if duplicate.open_minor < 0:
-            cause = "was charged, but is valid again"
-            options = {"charge": "Give it back"}
+            detail = _("{amount} of ticket {ticket} was charged, but is valid again.")
+            options = {"charge": _("Give it back")}
         else:
-            cause = "was cancelled after it was loaded" if duplicate.cancelled_minor else "was loaded twice"
-            options = {"charge": "Take it back", "waive": "Let the guest keep it"}
+            cancelled = _("{amount} of ticket {ticket} was cancelled after it was loaded.")
+            detail = cancelled if duplicate.cancelled_minor else _("{amount} of ticket {ticket} was loaded twice.")
+            options = {"charge": _("Take it back"), "waive": "Let the guest keep it"}
         yield Outcome(
             id=row_id,
-            topic="Ticket credit",
+            topic=_("Ticket credit"),
             card=charge.card,
-            detail=f"{money(abs(duplicate.open_minor))} of ticket {ticket_number(duplicate.load.body.ticket)} {cause}.",
+            detail=detail.format(
+                amount=money(abs(duplicate.open_minor)), ticket=ticket_number(duplicate.load.body.ticket)
+            ),
             options=options,
             chosen=chosen,
             entries=as_entries(superseding(views.cards.account(body.card), body) for body in (charge, *cancellations)),
@@ -119,25 +125,27 @@ def ticket_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
         )
 
 
-def stale_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
+def stale_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
     views = holdings.views
     # A correction between two wristbands has two adjustments with one subject, which are decided together.
-    by_subject = {stale.body.subject: stale for stale in stale_adjustments(views, holdings.batches, views.tickets)}
-    for body, text, _ in by_subject.values():
+    by_subject = {
+        stale.body.subject: stale for stale in stale_adjustments(views, holdings.batches, views.tickets, only)
+    }
+    for body, text, _remedy in by_subject.values():
         row_id = adjustment_id(body)
         if is_obsolete_correction(views.cards, body):
-            options = {"cancel": "Cancel it"}
+            options = {"cancel": _("Cancel it")}
         elif body.reason is Reason.CORRECTION:
-            options = {"cancel": "Cancel it", "keep": "Keep it"}
+            options = {"cancel": _("Cancel it"), "keep": "Keep it"}
         else:
-            options = {"keep": "Keep it", "cancel": "Cancel it"}
+            options = {"keep": _("Keep it"), "cancel": "Cancel it"}
         chosen = answers.changes.get(row_id, next(iter(options)))
         parts = [signed.body for signed in views.cards.adjustments(body.reason) if signed.body.subject == body.subject]
         if chosen == "cancel":
             parts = [part.cancelled() for part in parts]
         yield Outcome(
             id=row_id,
-            topic="Adjustments that later entries put in doubt",
+            topic=_("Adjustments that later entries put in doubt"),
             card=body.card,
             other_cards={part.card for part in parts},
             detail=text,

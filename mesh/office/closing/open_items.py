@@ -14,17 +14,20 @@ Summary both name 70.00.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import cached_property
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.messages import _
 from mesh.office.closing.cases import unreimbursed_after_blocks
 from mesh.office.closing.clocks import clock_row_id
 from mesh.office.closing.held_balances import reservation_id
+from mesh.office.closing.made_good import find_made_good
 from mesh.office.closing.untrusted_sales import withheld_sales
+from mesh.office.payouts.planning import event_config
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.gap_nights import has_changed_hands
 from mesh.office.traders.lost_tills import LostTill, find_lost_tills
@@ -66,6 +69,7 @@ class Risk(StrEnum):
     BALANCE_SYNCS = "balance_syncs"
     RESERVATIONS = "reservations"
     REFUNDS = "refunds"
+    MADE_GOOD = "made_good"
 
 
 RISK_LABELS: Final = {
@@ -85,6 +89,7 @@ RISK_LABELS: Final = {
     Risk.BALANCE_SYNCS: "Lost tills' credits that look like balance syncs, if they were top-ups or refunds",
     Risk.RESERVATIONS: "Released reservations, if a lost device used them",
     Risk.REFUNDS: "Refunded purchases, if a lost till also voided them",
+    Risk.MADE_GOOD: "Credited twice, if a credit without receipt made up for the same loss",
 }
 
 
@@ -115,6 +120,7 @@ def find_open_items(holdings: Holdings, warnings: Iterable[Problem], surpluses: 
         *(_decided(Risk.SURPLUS, b"", surplus_minor) for surplus_minor in surpluses),
         *_possibly_voided_refunds(holdings, (posted for _, posted in taps)),
         *_held_balance_risks(holdings),
+        *made_good_items(holdings),
     ]
     return undecided + sorted((item for item in decided if item.risk_minor), key=lambda item: -item.risk_minor)
 
@@ -187,6 +193,17 @@ def _held_balance_risks(holdings: Holdings) -> Iterator[OpenItem]:
         yield _decided(Risk.RESERVATIONS, approval.card, approval.amount_minor, reservation_id(approval))
 
 
+def made_good_items(holdings: Holdings, only: Collection[bytes] | None = None) -> Iterator[OpenItem]:
+    money = event_config(holdings.views).currency.format
+    message = _(
+        "A till has since credited {given} without a receipt. If that was for the same loss, the guest gets {amount} "
+        "twice."
+    )
+    for found in find_made_good(holdings, only):
+        text = message.format(given=money(found.given_minor), amount=money(found.amount_minor))
+        yield replace(_decided(Risk.MADE_GOOD, found.card, found.amount_minor, found.row_id), text=text)
+
+
 def _possibly_voided_refunds(holdings: Holdings, posted: Iterable[ManagerAdjustment]) -> Iterator[OpenItem]:
     """A lost till's void looks like a top-up, and then does not cancel a manager's refund of the same sale."""
     credits_minor = Counter[tuple[bytes, int | None]]()
@@ -219,7 +236,7 @@ class _UnpaidCredits:
 
     def find(self) -> Iterator[OpenItem]:
         has_totals = self._views.takings.latest() is not None
-        for night, *_, body in night_adjustments(self._views, self._nights):
+        for night, *_position, body in night_adjustments(self._views, self._nights):
             if body.top_ups_minor <= 0:
                 continue
             is_traders = self._is_at_trader(body, night)

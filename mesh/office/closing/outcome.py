@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, TypeAlias
 
 from mesh.core.kinds import Kind
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
@@ -14,6 +14,9 @@ OPEN: Final = "open"
 """The option, which every row has, to sign nothing for now."""
 CLONE_ANSWERS: Final = {"later": Choice.DEFER, "reimburse": Choice.REIMBURSE, "refuse": Choice.GUEST}
 """By their names in the form and on the command line."""
+
+Scope: TypeAlias = Collection[bytes] | None
+"""The wristbands for which to draft rows. None for the whole event."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

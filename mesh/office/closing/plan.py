@@ -24,13 +24,13 @@ from typing import Final, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.messages import join
+from mesh.messages import _, join, sentences
 from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.cases import case_outcomes
 from mesh.office.closing.clocks import clock_outcomes
 from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, ticket_outcomes
-from mesh.office.closing.open_items import OpenItem, Risk, find_open_items
-from mesh.office.closing.outcome import OPEN, Answers, Outcome
+from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, made_good_items
+from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
 from mesh.office.closing.taps import interrupted_tap_outcomes, missing_tap_outcomes
 from mesh.office.closing.untrusted_sales import untrusted_sales_outcomes
 from mesh.office.manager import append_groups, as_manager, manager_holdings
@@ -53,12 +53,14 @@ from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.adjustments import spent_expired_minor
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
+from mesh.payments.views.wristbands.claims import decode_manager_claim
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, explain_losses, suspense_transactions
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.questions import Choice
+from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.progress import show_step
 
-_Drafter: TypeAlias = Callable[[Holdings, Answers], Iterator[Outcome]]
+_Drafter: TypeAlias = Callable[[Holdings, Answers, Scope], Iterator[Outcome]]
 
 _STANDARD: Final = Answers()
 _AT_ANY_TIME: Final[Sequence[_Drafter]] = (missing_tap_outcomes, untrusted_sales_outcomes)
@@ -123,7 +125,7 @@ def has_unsigned_outcomes(holdings: Holdings) -> bool:
     if _obstacle(holdings):
         return False
     drafters = (stale_outcomes, *_drafters(is_complete=not any(closing_obstacles(holdings))))
-    return any(outcome.entries for draft in drafters for outcome in draft(holdings, _STANDARD))
+    return any(outcome.entries for draft in drafters for outcome in draft(holdings, _STANDARD, None))
 
 
 @show_step("Finding open items")
@@ -135,13 +137,7 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
     awaited = list(closing_obstacles(holdings))
     reimbursed = unreimbursed_clones(HeldCases(holdings)) if answers.clones is Choice.REIMBURSE else {}
     planner = _Planner(holdings, answers)
-    planner.add(stale_outcomes)  # Only once: staleness depends on when an adjustment was signed.
-    for _ in range(_ROUNDS_MAX):
-        drafted = planner.entry_count
-        for drafter in _drafters(is_complete=not awaited):
-            planner.add(drafter)
-        if planner.entry_count == drafted:
-            break
+    planner.draft(is_complete=not awaited)
     if not awaited:
         planner.add(clock_outcomes)  # Last, because it is about what the other rows leave to the guest.
     currency = event_config(views).currency
@@ -167,6 +163,25 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
     )
 
 
+def preview_guest(holdings: Holdings, card: bytes) -> tuple[list[Outcome], list[OpenItem]]:
+    """Return the rows that a wristband, its predecessors and its replacements would get if the event closed now.
+
+    The items are the credits that a till may have repeated, and that are signed already. This reads no other guest's
+    account, and leaves the snapshot as it is. So it omits the rows about wrong clocks, which need whole telemetry logs,
+    and by default sign nothing.
+    """
+    cards = holdings.views.cards
+    if _obstacle(holdings):
+        return [], []
+    scope = {holder for member in with_predecessors(cards, card) for holder in holders_of(cards, member)}
+    planner = _Planner(holdings, _STANDARD, sorted(scope))
+    try:
+        planner.draft(is_complete=True)
+        return planner.finish(made_good_items(holdings, scope))
+    finally:
+        planner.undo()
+
+
 def _obstacle(holdings: Holdings) -> str | None:
     obstacle = signing_obstacle(holdings, RULES_ADJUSTMENTS, "standard outcomes")
     if obstacle and not rules_of(holdings.views.money_rules()).has_adjustments:
@@ -189,21 +204,42 @@ def _trusted_control_log(holdings: Holdings) -> bytes:
 
 
 class _Planner:
-    def __init__(self, holdings: Holdings, answers: Answers) -> None:
+    def __init__(self, holdings: Holdings, answers: Answers, only: Scope = None) -> None:
         self._log_id = _trusted_control_log(holdings)
         self._holdings = holdings
         self._answers = answers
+        self._only = only
         self._rows: dict[str, Outcome] = {}
         self._last_rows: dict[bytes, str] = {}
         """For each wristband, the id of the row that shows its cost."""
         self._signed_rows: dict[bytes, str] = {}
         """Likewise, the id of its last row that has entries."""
         self._borne_before_minor: dict[bytes, int] = {}
-        self.entry_count = 0
+        self._assumed: list[tuple[Kind, bytes]] = []
+
+    def draft(self, *, is_complete: bool) -> None:
+        self.add(stale_outcomes)  # Only once: staleness depends on when an adjustment was signed.
+        for _round in range(_ROUNDS_MAX):
+            drafted = len(self._assumed)
+            for drafter in _drafters(is_complete=is_complete):
+                self.add(drafter)
+            if len(self._assumed) == drafted:
+                break
+
+    def undo(self) -> None:
+        """Restore the snapshot after drafting for some wristbands."""
+        for kind, body in self._assumed:
+            self._holdings.views.cards.forget_unsigned(decode_manager_claim(kind, body).card)
+
+    def _assume(self, entries: Sequence[tuple[Kind, bytes]]) -> None:
+        if self._only is not None:  # A release cannot be undone, and changes no account.
+            entries = [(kind, body) for kind, body in entries if kind is not Kind.APPROVAL_RELEASE]
+        self._assumed += entries
+        assume_signed(self._holdings, self._log_id, entries)
 
     def add(self, drafter: _Drafter) -> None:
         views = self._holdings.views
-        for drafted in drafter(self._holdings, self._answers):
+        for drafted in drafter(self._holdings, self._answers, self._only):
             row = self._apply_answer(drafted)
             for card in {holder for named in (row.card, *row.other_cards) for holder in holders_of(views.cards, named)}:
                 # A row that changes nothing leaves the cost with the row that caused it.
@@ -212,8 +248,7 @@ class _Planner:
                 if row.entries:
                     self._signed_rows[card] = row.id
                 self._borne_before_minor.setdefault(card, _lost_minor(views, card, LossAccount.BORNE_BY_VENUE))
-            assume_signed(self._holdings, self._log_id, row.entries)
-            self.entry_count += len(row.entries)
+            self._assume(row.entries)
             earlier = self._rows.get(row.id)
             if earlier is not None and earlier.entries:
                 guest_minor = earlier.guest_minor + row.guest_minor
@@ -221,7 +256,7 @@ class _Planner:
             self._rows[row.id] = row
 
     def _apply_answer(self, row: Outcome) -> Outcome:
-        row = replace(row, options={**row.options, OPEN: "Leave open"})
+        row = replace(row, options={**row.options, OPEN: _("Leave open")})
         answer = self._answers.changes.get(row.id)
         if answer == OPEN:
             return replace(row, chosen=OPEN, entries=(), guest_minor=0)
@@ -256,8 +291,10 @@ class _Planner:
             owner = item.row_id if item.row_id in rows else last_rows.get(item.wristband)
             if owner is None:
                 others.append(item)
-            else:
-                rows[owner] = replace(rows[owner], risk_minor=rows[owner].risk_minor + item.risk_minor)
+                continue
+            row = rows[owner]
+            detail = sentences(row.detail, item.text) if item.risk is Risk.MADE_GOOD else row.detail
+            rows[owner] = replace(row, detail=detail, risk_minor=row.risk_minor + item.risk_minor)
         return list(rows.values()), others
 
 

@@ -41,13 +41,15 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
-from mesh.office.closing.outcome import OPEN, Answers, Outcome, as_entries
+from mesh.messages import Message, _, join, sentences
+from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope, as_entries
 from mesh.office.payouts.planning import closing_obstacles, event_config
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
 from mesh.payments.formats.tap_labels import VOIDED_DEPOSITS
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
+from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.lists.staff import cashier_label, cashier_names
 from mesh.payments.views.night.drawers import find_difference_minor
 from mesh.payments.views.night.holdings import Holdings, entry_reader
@@ -57,16 +59,16 @@ from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, find_correct
 from mesh.payments.views.wristbands.adjustments import adjustment_id, lapsed_gap_decision
 from mesh.payments.views.wristbands.gap_split import CountAs
 
-_LOST: Final = "Taps at lost devices"
-_SUSPECT: Final = "Taps that a stolen key could have made"
-_AWAITED: Final = "Taps that a device may still deliver"
-_INTERRUPTED: Final = "Interrupted top-ups and refunds"
+_LOST: Final = _("Taps at lost devices")
+_SUSPECT: Final = _("Taps that a stolen key could have made")
+_AWAITED: Final = _("Taps that a device may still deliver")
+_INTERRUPTED: Final = _("Interrupted top-ups and refunds")
 _COUNT_ERROR_SHARE: Final = 0.1
 """Few counts are exact, so a drawer lacks an amount if its shortage is within this share of that amount."""
 _COUNT_LABELS: Final = {
     CountAs.SALES: "Accept as sales and voids",
     CountAs.CASH: "Accept as top-ups and cash payouts",
-    CountAs.DEPOSITS: "Accept as returned deposits",
+    CountAs.DEPOSITS: _("Accept as returned deposits"),
     CountAs.TICKET: "Accept as ticket credit",
 }
 
@@ -78,24 +80,27 @@ class _Option(NamedTuple):
     night: int | None = None
 
 
-def missing_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
+def missing_tap_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
     views = holdings.views
-    found = TapSearch(views, entry_reader(holdings)).find()
+    found = TapSearch(views, entry_reader(holdings)).find(only)
     rows = _Rows(holdings, answers, [taps for taps in found if taps.doubt is not Doubt.UNFINISHED])
+    if not rows.parts:
+        return
     is_complete = not any(closing_obstacles(holdings))
     lost = lost_serials(views, find_nights(views))
     for parts in rows.parts:
         first = parts[0]
         is_cleared = bool(first.suspects) and first.suspects.issubset(answers.not_stolen)
         if first.doubt is Doubt.IN_SERVICE or not (is_complete or _needs_no_other_device(first, lost)):
-            yield rows.draft(parts, _AWAITED, OPEN, "Sync every device, or write it off.")
+            yield rows.draft(parts, _AWAITED, OPEN, _("Sync every device, or write it off."))
         elif first.doubt in {Doubt.STOLEN_KEY, Doubt.UNTRUSTED}:
             is_accepted = is_cleared or all(_was_accepted(holdings, taps.draft) for taps in parts)
             yield rows.draft(parts, _SUSPECT, Verdict.ACCEPT if is_accepted else Verdict.REJECT)
         elif first.suspects and first.doubt is not None:
             yield rows.draft(parts, _SUSPECT, Verdict.ACCEPT if is_cleared else Verdict.SALES_ONLY)
         elif views.has_allowances() and any(taps.draft.top_ups_minor > 0 for taps in parts):
-            yield rows.draft(parts, _LOST, Verdict.ACCEPT, "If this was a crew allowance, accepting makes it payable.")
+            reason = _("If this was a crew allowance, accepting makes it payable.")
+            yield rows.draft(parts, _LOST, Verdict.ACCEPT, reason)
         else:
             yield rows.draft(parts, _LOST, Verdict.ACCEPT)
 
@@ -114,17 +119,16 @@ def _needs_no_other_device(taps: UnpostedTaps, lost: Container[int]) -> bool:
     return gap.first_seq == gap.last_seq and taps.device is not None and taps.device.serial in lost
 
 
-def interrupted_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
+def interrupted_tap_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
     views = holdings.views
-    unfinished = {top_up.tap.tap_id: top_up for top_up in unfinished_top_ups(views)}
+    unfinished = {top_up.tap.tap_id: top_up for top_up in unfinished_top_ups(views, only=only)}
+    if not unfinished:
+        return
     found = TapSearch(views, entry_reader(holdings)).find(top_up.tap.card for top_up in unfinished.values())
     rows = _Rows(holdings, answers, [taps for taps in found if taps.doubt is Doubt.UNFINISHED])
     config = event_config(views)
     caps = config.stated.caps(config.per_tap_cap_minor, caps_all_returns=False)  # Torn taps keep the lower default.
-    refunds_minor = Counter[int]()
-    for top_up in unfinished_top_ups(views, with_posted=True):
-        if top_up.tap.operation is Operation.REFUND:
-            refunds_minor[top_up.till.serial] += top_up.tap.amount_minor
+    refunds_minor = _refunds_by_reader(views) if any(top_up.is_refund for top_up in unfinished.values()) else Counter()
     # Of two attempts at one top-up, the first to be drafted is accepted. That must be the one that staff vouch for.
     for parts in sorted(rows.parts, key=lambda parts: unfinished[parts[0].draft.subject].kept is None):
         top_up = unfinished[parts[0].draft.subject]
@@ -132,29 +136,38 @@ def interrupted_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[O
             yield rows.draft(parts, _INTERRUPTED, Verdict.REJECT, reason)
         elif top_up.is_refund and refunds_minor[top_up.till.serial] > caps.bar_returns_minor:
             # No wristband vouches for a torn tap, so a reader could list any number of returned deposits.
-            yield rows.draft(parts, _INTERRUPTED, Verdict.REJECT, "That reader lists too many interrupted returns.")
+            yield rows.draft(parts, _INTERRUPTED, Verdict.REJECT, _("That reader lists too many interrupted returns."))
         elif parts[0].is_split_guessed:
             yield rows.draft(parts, _INTERRUPTED, CountAs.DEPOSITS)  # The organiser bears a guess, and no trader.
         else:
             yield rows.draft(parts, _INTERRUPTED, Verdict.ACCEPT, _describe_answer(holdings, top_up))
 
 
+def _refunds_by_reader(views: DeviceViews) -> Counter[int]:
+    refunds_minor = Counter[int]()
+    for top_up in unfinished_top_ups(views, with_posted=True):
+        if top_up.tap.operation is Operation.REFUND:
+            refunds_minor[top_up.till.serial] += top_up.tap.amount_minor
+    return refunds_minor
+
+
 def _describe_answer(holdings: Holdings, top_up: UnfinishedTopUp) -> str:
     if top_up.kept is None:
         return ""
-    cashier = cashier_label(cashier_names(holdings.views.staff.known()), top_up.kept.cashier) or "Staff"
+    cashier = cashier_label(cashier_names(holdings.views.staff.known()), top_up.kept.cashier) or _("Staff")
     difference_minor = find_difference_minor(holdings, top_up.cash_position) if top_up.cash_position else None
     if difference_minor is None or difference_minor >= 0:
-        return f"{cashier} said that they kept the payment."
+        return _("{cashier} said that they kept the payment.").format(cashier=cashier)
     shortage = event_config(holdings.views).currency.format(-difference_minor)
-    return f"{cashier} said that they kept the payment, but with it their shift is {shortage} short."
+    message = _("{cashier} said that they kept the payment, but with it their shift is {shortage} short.")
+    return message.format(cashier=cashier, shortage=shortage)
 
 
 def _explain_repeat(holdings: Holdings, top_up: UnfinishedTopUp) -> str | None:
     """Return why the guest seems to have this credit already, or None if it is still due."""
     repeats = find_repeats(holdings.views, top_up)
     if find_corrections(holdings.views, top_up) or (repeats and top_up.kept is None):
-        return "The guest has since been credited that amount."
+        return _("The guest has since been credited that amount.")
     if not repeats:
         return None
     amount_minor = top_up.tap.amount_minor
@@ -162,7 +175,8 @@ def _explain_repeat(holdings: Holdings, top_up: UnfinishedTopUp) -> str | None:
         difference_minor = find_difference_minor(holdings, position)
         if difference_minor is not None and abs(difference_minor + amount_minor) <= _COUNT_ERROR_SHARE * amount_minor:
             till = holdings.geneses[position.log_id].certificate.name
-            return f"The guest has since been credited that amount, and the cash drawer at {till} lacks one payment."
+            text = _("The guest has since been credited that amount, and the cash drawer at {till} lacks one payment.")
+            return text.format(till=till)
     return None
 
 
@@ -196,7 +210,7 @@ class _Rows:
             topic=topic,
             card=first.draft.card,
             other_cards={taps.draft.card for taps in parts[1:]},
-            detail=" ".join(filter(None, (*self._describe(parts, adjustments), reason))),
+            detail=sentences(*self._describe(parts, adjustments), reason),
             options={str(name): options[name].label for name in (standard, *options)},
             chosen=str(chosen),
             entries=as_entries(adjustments),
@@ -206,7 +220,7 @@ class _Rows:
 
     def _options(self, parts: Sequence[UnpostedTaps]) -> dict[str, _Option]:
         first = parts[0]
-        options: dict[str, _Option] = {Verdict.ACCEPT: _Option("Accept")}
+        options: dict[str, _Option] = {Verdict.ACCEPT: _Option(_("Accept"))}
         ways = [CountAs.SALES, CountAs.CASH, CountAs.DEPOSITS] if first.is_split_guessed else []
         if self._may_be_ticket(parts):
             ways.append(CountAs.TICKET)
@@ -216,9 +230,9 @@ class _Rows:
             for night in first.nights:
                 options[f"night-{night}"] = _Option(f"Accept for night {night}", night=night)
         if first.suspects:
-            options[Verdict.SALES_ONLY] = _Option("Accept only purchases", Verdict.SALES_ONLY)
-        options[Verdict.REJECT] = _Option("Reject", Verdict.REJECT)
-        options[OPEN] = _Option("Leave open", None)
+            options[Verdict.SALES_ONLY] = _Option(_("Accept only purchases"), Verdict.SALES_ONLY)
+        options[Verdict.REJECT] = _Option(_("Reject"), Verdict.REJECT)
+        options[OPEN] = _Option(_("Leave open"), None)
         return options
 
     def _may_be_ticket(self, parts: Iterable[UnpostedTaps]) -> bool:
@@ -239,39 +253,42 @@ class _Rows:
     def _describe(self, parts: Sequence[UnpostedTaps], adjustments: Sequence[ManagerAdjustment]) -> Iterator[str]:
         first = parts[0]
         amounts = [
-            f"{label} {self._money(amount_minor)}"
+            label.format(amount=self._money(amount_minor))
             for taps in parts
             for label, amount_minor in _label_amounts(taps.draft).items()
             if amount_minor > 0
         ]
-        device = "An unknown device" if first.device is None else first.device.name
-        yield f"{device}, night {first.draft.night}: {', '.join(amounts) or 'no change of the balance'}."
+        device = _("An unknown device") if first.device is None else first.device.name
+        changes = join(", ", amounts) or _("no change of the balance")
+        yield _("{device}, night {night}: {changes}.").format(device=device, night=first.draft.night, changes=changes)
         for adjustment in adjustments:
             amount = self._money(adjustment.top_ups_minor)
             if adjustment.may_be_replacement:
-                yield f"If that replaced a lost wristband, {amount} may be paid twice."
+                yield _("If that replaced a lost wristband, {amount} may be paid twice.").format(amount=amount)
         if _row_key(first.draft) in self._changed_hands:
-            yield "The night is a guess, and decides which trader is paid."
+            yield _("The night is a guess, and decides which trader is paid.")
         if earlier := lapsed_gap_decision(self._holdings.views.cards.account(first.draft.card), first.draft):
-            verdict = "accepted" if any(earlier.amounts) else "rejected"
-            yield f"A manager {verdict} this wristband's missing taps. That lapsed when their entries arrived."
+            if any(earlier.amounts):
+                yield _("A manager accepted this wristband's missing taps. That lapsed when their entries arrived.")
+            else:
+                yield _("A manager rejected this wristband's missing taps. That lapsed when their entries arrived.")
         if adjustments and first.doubt is not Doubt.UNFINISHED:
             posted_minor = sum(adjustment.wristband_minor for adjustment in adjustments)
             gain_minor = posted_minor - sum(taps.draft.wristband_minor for taps in parts)
             if gain_minor > 0:
-                yield f"The guest is not charged, and so gains {self._money(gain_minor)}."
+                yield _("The guest is not charged, and so gains {amount}.").format(amount=self._money(gain_minor))
             elif gain_minor < 0:
-                yield f"The guest does not get {self._money(-gain_minor)}."
+                yield _("The guest does not get {amount}.").format(amount=self._money(-gain_minor))
 
 
-def _label_amounts(draft: ManagerAdjustment) -> dict[str, int]:
+def _label_amounts(draft: ManagerAdjustment) -> dict[Message, int]:
     if draft.subject.startswith(VOIDED_DEPOSITS):
-        return {"deposits charged": draft.sales_minor, "deposits returned": -draft.sales_minor}
+        return {_("deposits charged {amount}"): draft.sales_minor, _("deposits returned {amount}"): -draft.sales_minor}
     if draft.gap is None:
-        return {"debit": -draft.wristband_minor, "credit": draft.wristband_minor}
+        return {_("debit {amount}"): -draft.wristband_minor, _("credit {amount}"): draft.wristband_minor}
     return {
-        "purchases": draft.sales_minor,
-        "refund": -draft.sales_minor,
-        "top-up": draft.top_ups_minor,
-        "cash payout": -draft.top_ups_minor,
+        _("purchases {amount}"): draft.sales_minor,
+        _("refund {amount}"): -draft.sales_minor,
+        _("top-up {amount}"): draft.top_ups_minor,
+        _("cash payout {amount}"): -draft.top_ups_minor,
     }

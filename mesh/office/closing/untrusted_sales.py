@@ -17,7 +17,7 @@ from functools import partial
 from typing import Final
 
 from mesh.limits import AMOUNT_MINOR_MAX
-from mesh.office.closing.outcome import Answers, Outcome, as_entries
+from mesh.office.closing.outcome import Answers, Outcome, Scope, as_entries
 from mesh.office.payouts.planning import event_config
 from mesh.office.traders.accounts import Accounts
 from mesh.office.traders.bar_nights import BarNightReader
@@ -36,7 +36,9 @@ _NOTE: Final = "Withheld: sales of a revoked or copied device"
 _OPTIONS: Final = {"withhold": "Withhold", "pay": "Pay the trader"}
 
 
-def untrusted_sales_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
+def untrusted_sales_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
+    if only is not None:
+        return  # These rows are about no wristband.
     money = event_config(holdings.views).currency.format
     for bar_night, draft in _draft_corrections(holdings):
         serial = int(bar_night.serial)

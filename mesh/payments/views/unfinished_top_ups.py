@@ -7,7 +7,7 @@ payment, so the guest is credited even if that till never closes.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -23,7 +23,9 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.adjustments import is_offset, posts_top_up_of
+from mesh.payments.views.wristbands.late_purchases import ancestry
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
+from mesh.payments.views.wristbands.reissues import outgoing_reissues
 
 _REFUNDS: Final = frozenset({Operation.VOID, Operation.REFUND})
 
@@ -96,11 +98,20 @@ def listed_top_ups(views: DeviceViews) -> dict[bytes, UnfinishedTopUp]:
 
 
 def unfinished_top_ups(
-    views: DeviceViews, tickets: TicketsView | None = None, *, with_posted: bool = False
+    views: DeviceViews,
+    tickets: TicketsView | None = None,
+    *,
+    with_posted: bool = False,
+    only: Collection[bytes] | None = None,
 ) -> Iterator[UnfinishedTopUp]:
-    """Yield those that await a manager's decision, and with `with_posted` also those that have one."""
+    """Yield those that await a manager's decision, and with `with_posted` also those that have one.
+
+    `only` limits the search to some wristbands.
+    """
     tickets = tickets or views.tickets  # The ledger passes its own, because its views have no taps.
     for tap_id, top_up in sorted(listed_top_ups(views).items()):
+        if only is not None and top_up.tap.card not in only:
+            continue
         if not is_unposted(tickets, top_up):
             continue
         is_decided = any(signed.body.subject == tap_id for signed in tickets.cards.account(top_up.tap.card).adjustments)
@@ -114,6 +125,15 @@ def is_unposted(tickets: TicketsView, top_up: UnfinishedTopUp) -> bool:
         return False
     adjustments = tickets.cards.account(top_up.tap.card).adjustments
     return not any(_is_posted_with_gap(top_up, signed.body) for signed in adjustments)
+
+
+def is_posted_after_reissue(views: DeviceViews, top_up: UnfinishedTopUp) -> bool:
+    """Return True if its till has committed it, but the balance was moved to a new wristband without it."""
+    account = views.cards.account(top_up.tap.card)
+    commits = [tap.written for tap in account.counted if tap.tap_id == top_up.tap.tap_id]
+    writers = {tap.written: tap for tap in account.history}
+    moved = (ancestry(reissue.consumed, writers) for reissue in outgoing_reissues(account))
+    return bool(commits) and any(records.isdisjoint(commits) for records in moved)
 
 
 def find_corrections(views: DeviceViews, top_up: UnfinishedTopUp) -> list[ManagerAdjustment]:
@@ -163,14 +183,26 @@ def _next_top_up(views: DeviceViews, top_up: UnfinishedTopUp) -> Transaction | N
     return None
 
 
-def _last_seen_seq(views: DeviceViews, top_up: UnfinishedTopUp) -> int:
+def seq_before_tear(views: DeviceViews, top_up: UnfinishedTopUp) -> int:
+    """Return the wristband's counter when the tap was torn, or a lower one. Its till may have served it since."""
+    listed = top_up.money
+
+    def is_earlier(tap: Transaction) -> bool:
+        return listed is not None and views.cards.log_id(tap) == listed.log_id and tap.seq <= listed.seq
+
+    return _last_seen_seq(views, top_up, is_earlier)
+
+
+def _last_seen_seq(
+    views: DeviceViews, top_up: UnfinishedTopUp, is_wanted: Callable[[Transaction], bool] = lambda tap: True
+) -> int:
     if top_up.tap.operation is Operation.ISSUE:
         return 0
     cards = views.cards
     log_ids = cards.log_ids()
     own_logs = views.trust.logs_of(top_up.till.serial)
     taps = (item for item in cards.taps(top_up.tap.card) if item[0].operation != MOVED_AWAY)
-    written = [record for tap, record in taps if log_ids[tap.log] in own_logs]
+    written = [record for tap, record in taps if log_ids[tap.log] in own_logs and is_wanted(tap)]
     sighted = cards.sightings.records(top_up.tap.card, lambda entry: log_ids[entry.log] in own_logs)
     return max((decode_record(record[:RECORD_BYTES]).seq for record in (*written, *sighted)), default=1)
 

@@ -69,20 +69,19 @@ class TapSearch:
 
     def find(self, cards: Iterable[bytes] | None = None, *, with_posted: bool = False) -> list[UnpostedTaps]:
         """Search some wristbands, or all. `with_posted` includes earlier adjustments, so that they can be revised."""
-        unfinished = list(unfinished_top_ups(self._views, with_posted=with_posted))
-        if cards is None:
+        wanted = None if cards is None else set(cards)
+        unfinished = list(unfinished_top_ups(self._views, with_posted=with_posted, only=wanted))
+        if wanted is None:
             overview = scan_wristbands(self._views.tables, self._views.trust, {}, self._views.money_rules())
-            cards = {*overview.plain_with_gaps, *overview.others, *self._views.cards.sightings.all_cards()}
-            cards |= {top_up.tap.card for top_up in unfinished}
-        wanted = set(cards)
+            wanted = {*overview.plain_with_gaps, *overview.others, *self._views.cards.sightings.all_cards()}
+            wanted |= {top_up.tap.card for top_up in unfinished}
         found = [
             taps
             for card in track(sorted(wanted), "Searching for missing taps")
             for taps in self._search(card, with_posted=with_posted)
         ]
         for top_up in unfinished:
-            if top_up.tap.card in wanted:
-                found += self._draft_unfinished(top_up)
+            found += self._draft_unfinished(top_up)
         return found
 
     def _search(self, card: bytes, *, with_posted: bool) -> Iterator[UnpostedTaps]:

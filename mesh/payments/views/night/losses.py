@@ -166,11 +166,10 @@ def top_up_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
         number = wristband_number(tap.card)
         text = (
             f"A {name} of {wording.money(tap.amount_minor)} for wristband {number} was interrupted at "
-            f"{unfinished.till.name}, and is not credited."
+            f"{unfinished.till.name}, and is not credited yet."
         )
-        yield Problem(
-            "unfinished_top_up", Severity.WARNING, number, text, SETTLE_LATER, tap.amount_minor, tap.tap_id.hex()
-        )
+        remedy = advise("The closing decides it, so give no credit without receipt for it. ", SETTLE_LATER)
+        yield Problem("unfinished_top_up", Severity.WARNING, number, text, remedy, tap.amount_minor, tap.tap_id.hex())
 
 
 def charge_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:

@@ -5,10 +5,11 @@ They stay in effect until a manager acts. Until then the night report and the su
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from typing import NamedTuple, TypeAlias
 
+from mesh.messages import _
 from mesh.payments.entries.fields import TIME_MS
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import SignOff, SignOffType
@@ -38,28 +39,34 @@ class StaleAdjustment(NamedTuple):
     remedy: str
 
 
-def stale_adjustments(views: DeviceViews, batches: BatchReader, tickets: TicketsView) -> Iterator[StaleAdjustment]:
-    """`views` need only the managers' logs. The accounts come from `tickets`."""
+def stale_adjustments(
+    views: DeviceViews, batches: BatchReader, tickets: TicketsView, only: Collection[bytes] | None = None
+) -> Iterator[StaleAdjustment]:
+    """`views` need only the managers' logs. The accounts come from `tickets`. `only` limits the wristbands."""
     cards = tickets.cards
     if not rules_of(cards.rules()).finds_stale_adjustments:
         return
-    for signed in views.cards.adjustments(Reason.MISSING_TAPS, Reason.CORRECTION):
+    for signed in views.cards.adjustments(Reason.MISSING_TAPS, Reason.CORRECTION, only=only):
         body = signed.body
         number = wristband_number(body.card)
         if is_obsolete_correction(cards, body):
-            text = (
-                f"A correction debits wristband {number} for a replacement whose entry has arrived, so it counts twice."
-            )
+            text = _(
+                "A correction debits wristband {number} for a replacement whose entry has arrived, so it counts twice."
+            ).format(number=number)
             yield StaleAdjustment(body, text, advise("To undo it, ", CancelAdjustment(adjustment_id(body)), "."))
         elif repeats_recovered_tap(views, cards, body):
-            text = f"A correction of wristband {number} matches a tap that was given up and has arrived since."
+            text = _(
+                "A correction of wristband {number} matches a tap that was given up and has arrived since."
+            ).format(number=number)
             cancel = CancelAdjustment(adjustment_id(body))
             remedy = advise("If it was for that tap, ", cancel, ". Otherwise enter it again with the same note.")
             yield StaleAdjustment(body, text, remedy)
         elif tickets.untied_minor(body):
             decided_ms = _time_ms(batches, views.cards.log_ids()[signed.log], signed.seq)
             if is_credit_withdrawn_since(decided_ms, batches, tickets):
-                text = f"Wristband {number} has credit from an unknown ticket, and the shop has cancelled credit since."
+                text = _(
+                    "Wristband {number} has credit from an unknown ticket, and the shop has cancelled credit since."
+                ).format(number=number)
                 accept = SettleMissingTaps().phrase(
                     wristband=number, decide="accept", note="NOTE", **{"count-as": "ticket"}
                 )
@@ -138,7 +145,7 @@ def _recovered_taps(
 def cancelled_as_repeats(views: DeviceViews) -> Iterator[ManagerAdjustment]:
     """Yield the cancelled corrections that match a recovered tap. Each may have had another purpose."""
     for cancellation in (signed.body for signed in views.cards.adjustments(Reason.CORRECTION)):
-        for body, *_ in signed_adjustments(views.cards.account(cancellation.card).claims):
+        for body, *_position in signed_adjustments(views.cards.account(cancellation.card).claims):
             is_cancelled = replace(body.cancelled(), number=body.number + 1) == cancellation
             if is_cancelled and repeats_recovered_tap(views, views.cards, body):
                 yield body

@@ -98,13 +98,15 @@ def all_duplicates(tickets: TicketsView, keep: bytes = b"") -> Iterator[Duplicat
 
 def held_duplicates(tickets: TicketsView, card: bytes) -> list[Duplicate]:
     """Return the uncharged duplicates on a wristband, including those that a reissue has moved to it."""
-    return [
-        duplicate
-        for member in with_predecessors(tickets.cards, card)
-        for ticket in tickets.doubtful_tickets_of(member)
-        for duplicate in find_duplicates(tickets, ticket)
-        if duplicate.load.body.card == member and duplicate.open_minor > 0
-    ]
+    duplicates = duplicates_on(tickets, with_predecessors(tickets.cards, card))
+    return [duplicate for duplicate in duplicates if duplicate.open_minor > 0]
+
+
+def duplicates_on(tickets: TicketsView, cards: Iterable[bytes]) -> Iterator[Duplicate]:
+    """Yield the duplicates that were loaded onto these wristbands."""
+    for card in cards:
+        for ticket in tickets.doubtful_tickets_of(card):
+            yield from (duplicate for duplicate in find_duplicates(tickets, ticket) if duplicate.load.body.card == card)
 
 
 def shares_credit(tickets: TicketsView, card: bytes) -> bool:

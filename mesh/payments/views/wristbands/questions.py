@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from mesh.messages import _
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.cases import CaseSource, DoubleSpendCase, NoSuchCase, cases_of
@@ -22,10 +23,10 @@ from mesh.payments.views.wristbands.witnesses import Wristbands
 class Topic(StrEnum):
     """In the order of asking: each amount depends on the answers before it."""
 
-    DOUBLE_REISSUE = "Wristbands that were replaced twice"
-    BLOCK = "Wristbands that were used after a block"
-    REPLACEMENT = "Replaced wristbands"
-    CLONE = "Cloned wristbands"
+    DOUBLE_REISSUE = _("Wristbands that were replaced twice")
+    BLOCK = _("Wristbands that were used after a block")
+    REPLACEMENT = _("Replaced wristbands")
+    CLONE = _("Cloned wristbands")
 
 
 class Choice(StrEnum):
@@ -40,19 +41,19 @@ class Choice(StrEnum):
 
 
 _BLOCK_OPTIONS: Final[dict[str, str]] = {
-    Choice.BY_TIME: "A finder's since the block: reimburse the purchases, but no cash",
+    Choice.BY_TIME: _("A finder's since the block: reimburse the purchases, but no cash"),
     Choice.WITH_CASH: "A finder's since the block: reimburse the cash payouts too",
     Choice.GUEST: "All the guest's: do not reimburse",
 }
 _REPLACEMENT_OPTIONS: Final[dict[str, str]] = {
-    Choice.BY_TIME: "The guest's, except purchases after the replacement",
+    Choice.BY_TIME: _("The guest's, except purchases after the replacement"),
     Choice.GUEST: "All the guest's: charge the replacement",
     Choice.FINDER: "All a finder's: the venue bears them",
 }
 _CLONE_OPTIONS: Final[dict[str, str]] = {
-    Choice.DEFER: "Unknown: pay the undisputed balance, and decide the rest later",
+    Choice.DEFER: _("Unknown: pay the undisputed balance, and decide the rest later"),
     Choice.REIMBURSE: "Unknown: reimburse all but the cheapest history, without cash payouts",
-    Choice.GUEST: "All the guest's: do not reimburse",
+    Choice.GUEST: _("All the guest's: do not reimburse"),
 }
 
 
@@ -132,9 +133,12 @@ def _ask_which_replacement(cards: Wristbands, case: DoubleSpendCase) -> Question
     for branch in case.branches:
         for new in replacements(cards, case.card, [branch.taps[0].transaction] if branch.is_reissue else []):
             successors = with_successors(cards, [new], case.card)
-            used_ms = max(cards.time_ms(card, tap) for card in successors for tap, _ in cards.taps(card))
+            used_ms = max(cards.time_ms(card, tap) for card in successors for tap, _record in cards.taps(card))
             ranked.append((branch.first_record in unblocked, used_ms, branch.name, wristband_number(new)))
-    options = {name: f"Unblock replacement {number}" for *_, name, number in sorted(ranked, reverse=True)}
+    label = _("Unblock replacement {number}")
+    options: dict[str, str] = {
+        name: label.format(number=number) for *_rank, name, number in sorted(ranked, reverse=True)
+    }
     is_open = not unblocking_decisions(case.account, case.conflict)
     return Question(Topic.DOUBLE_REISSUE, case.card, case, options, is_open)
 

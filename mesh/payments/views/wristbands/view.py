@@ -167,6 +167,12 @@ class WristbandsView:
         else:
             self._ingest.add_claim(decision.card, claim)
 
+    def forget_unsigned(self, card: bytes) -> None:
+        """Drop the decisions that a preview has folded at seq 0, where no log has one."""
+        if signed := {claim: None for claim in self._state.claims.pop(card) or () if claim.seq}:
+            self._state.claims[card] = signed
+        self._state.adjustments += 1
+
     def fold_payout(
         self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes, *, kind: int, time_ms: int
     ) -> None:
@@ -351,9 +357,13 @@ class WristbandsView:
         """Return the hash prefix of the record that an outgoing reissue leaves behind."""
         return self._state.virtual_records[reissue.consumed]
 
-    def adjustments(self, *reasons: Reason) -> list[SignedAdjustment]:
+    def adjustments(self, *reasons: Reason, only: Iterable[bytes] | None = None) -> list[SignedAdjustment]:
         """Return the adjustments in effect, also those without a wristband. Naming `reasons` saves other accounts."""
         wanted = reasons or tuple(Reason)
+        if only is not None:
+            return [
+                signed for card in only for signed in self.account(card).adjustments if signed.body.reason in wanted
+            ]
         cards = {card for card, claims in self._state.claims.items() if has_adjustment(claims, wanted)}
         in_effect = (signed for card in cards for signed in self.account(card).adjustments)
         found = [signed for signed in in_effect if signed.body.reason in wanted]
