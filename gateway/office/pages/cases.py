@@ -39,6 +39,7 @@ from mesh.errors import LocalError, TapmeshError
 from mesh.messages import _, capitalise, message_of
 from mesh.office.adjustments.refunds import refundable_amounts
 from mesh.office.cases import RecordedAnswer, RecordedDecision, record_answer, record_charge, record_decision
+from mesh.office.closing.plan import preview_guest
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.holds import Outcome
 from mesh.office.payouts.selection import StoredClaim
@@ -68,6 +69,7 @@ _SEARCH_FIELDS: Final = ("number", "till", "amount", "at")
 _WORDING: Final = {
     "operation": lambda tap: capitalise(describe_operation(tap)),
     "top_up_note": top_up_note,
+    "wristband_number": wristband_number,
     "balance_notes": balance_notes,
     "case_notes": case_notes,
 }
@@ -89,6 +91,7 @@ def wristbands(visit: Visit) -> Page:
                 card = bytes.fromhex(found["history"]["card"])
                 found |= _read_state(replica, card)
                 found |= _read_statement(visit, replica, found["history"])
+                found["open_items"] = preview_guest(replica.holdings, card)
                 found["taps"] = TapWording(stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings), [card])
         except LocalError as error:
             found["problem"] = message_of(error)
@@ -238,5 +241,5 @@ def _answer(form: Submission) -> Done:
 def _confirm_decision(form: Submission, planned: RecordedDecision, share: str = "") -> None:
     share = share or summarise_decision(planned)
     disputed = [tap_fields(tap, planned.after.account) for tap in planned.disputed]
-    shown = {"wristband_number": wristband_number, "planned": planned, "disputed": disputed, "share": share}
+    shown = {"planned": planned, "disputed": disputed, "share": share}
     form.confirm("resolve_preview.html", button="Resolve", charge_lines=charge_lines, **shown, **_WORDING)
