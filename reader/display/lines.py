@@ -69,7 +69,8 @@ def format_line(screen: Screen, currency: Currency, abilities: Abilities = ALL_A
 def _balance_text(screen: Green, currency: Currency) -> str:
     intent = screen.intent
     number = f"  (wristband {wristband_number(intent.card)})" if intent.operation in SHOWS_NUMBER else ""
-    return "  ".join([f"balance {currency.format(screen.balance_minor)}{number}", *remainder_notes(screen, currency)])
+    notes = filter(None, (*remainder_notes(screen, currency), screen.warning))
+    return "  ".join([f"balance {currency.format(screen.balance_minor)}{number}", *notes])
 
 
 def remainder_notes(screen: Green, currency: Currency) -> list[str]:
@@ -107,6 +108,7 @@ def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
                 "already": already,
                 **({"method": "card"} if intent.is_paid_by_card else {}),
                 **({"method": "ticket"} if intent.credit else {}),
+                **({"warning": screen.warning} if screen.warning else {}),
             }
         case events.OrderSettled():
             return "paid", payment_text.settled_fields(screen)
@@ -160,6 +162,8 @@ def notice_text(screen: Amber | CommandRejected, currency: Currency, abilities: 
 def _tap_notice_text(screen: Amber, currency: Currency, abilities: Abilities) -> str:
     notice, previous, order = screen.notice, screen.previous, order_text(screen, currency)
     text: str = TAP_NOTICES[notice].staff.format(order=order)
+    if notice is TapNotice.CONFIRM_CREDIT:
+        return sentences(screen.note, text)
     variant = operation_variant(
         notice, screen.operation, order, is_refund=screen.is_refund, is_void=screen.info is TOP_UP_VOID
     )

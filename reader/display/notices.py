@@ -181,6 +181,11 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("ALREADY GIVEN"),
         _("You already have your allowance."),
     ),
+    TapNotice.CONFIRM_CREDIT: NoticeStyle(
+        _("Cancel if this credit is for that. Otherwise tap the wristband again."),
+        _("CREDIT TWICE?"),
+        _("One moment, please."),
+    ),
     TapNotice.QUEUE_ENDED: NoticeStyle(_("The allowances that were added remain valid."), _("QUEUE ENDED")),
     TapNotice.NOT_THE_OLD_ONE: NoticeStyle(
         _("{order}: tap a NEW wristband, or cancel. This is the old one, and it was not changed."),

@@ -210,6 +210,9 @@ def _idle(
 
 def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
     basket, pays_guest = phase.basket, phase.basket.operation in PAYS_GUEST
+    if basket.info is CREDIT and basket.note:  # The question stays until staff have answered it.
+        question = replace(order_notice(TapNotice.CONFIRM_CREDIT, basket), note=basket.note)
+        return replace(_amber(question, currency, abilities), choices=(Choice.CANCEL,))
     title = basket.info.waiting_title
     split, limit = prompts.split_prompt(basket, currency, abilities), prompts.over_limit(basket, abilities)
     attendee = split or _("Tap your wristband.")

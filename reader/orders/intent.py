@@ -81,6 +81,8 @@ class Basket:
     """True for a top-up that accepts no tap until staff have chosen cash or card."""
     served: frozenset[bytes] | None = None
     """For a queue of crew allowances, the wristbands that have had theirs."""
+    may_ask: bool = False
+    """True if a person entered the order, and has not been asked to confirm it by a second tap."""
 
     @property
     def corrected_minor(self) -> int:

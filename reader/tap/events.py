@@ -179,6 +179,8 @@ class Green:
     already_paid: bool
     """True if the tap was committed before this presentation, so nothing was charged now."""
     remainder: Remainder = Remainder()
+    warning: str = ""
+    """For a credit without receipt, what it may repeat. A program that types orders is told only here."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,6 +226,7 @@ class TapNotice(Enum):
     NOT_THE_ONE_THAT_PAID = "not_the_one_that_paid"
     NOT_THE_OLD_ONE = "not_the_old_one"
     HAS_ALLOWANCE = "has_allowance"
+    CONFIRM_CREDIT = "confirm_credit"
     QUEUE_ENDED = "queue_ended"
     CHECK_NEEDED = "check_needed"
     CHECK_ANSWERED = "check_answered"

@@ -28,6 +28,7 @@ A tap that is interrupted between INTENT and COMMIT is *torn*. The rules (see al
     order alone (:mod:`reader.tap.approvals`).
 11. Other payment methods and split payments follow :mod:`reader.tap.payment_flow`.
 12. Once staff are told to give an order up, no tap completes it unless they arm it again.
+13. A credit without receipt that may repeat an interrupted one needs a second tap, if a person entered it.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
+from mesh.core.kinds import Operation
 from mesh.errors import LocalError
 from mesh.limits import OPEN_INTENTS_MAX
 from mesh.messages import _
@@ -43,7 +45,7 @@ from mesh.payments.entries.wristband_record import WristbandRecord
 from mesh.payments.formats.tap_labels import goods_part
 from reader.card import BlankWristband, ValidWristband
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
-from reader.orders.operations import TICKET_CREDIT, TOP_UPS, Handover
+from reader.orders.operations import CREDIT, TICKET_CREDIT, TOP_UPS, Handover
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import Pay
@@ -335,6 +337,9 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         record = _check_ticket(basket, record, context) or _check_storage(state, context) or record
     if isinstance(record, TapRefusal):
         return _decline(state, basket, presented, record, context)
+    if basket.may_ask and basket.info is CREDIT and (warning := context.credit_warning(presented.card)):
+        asked = replace(basket, card=presented.card, note=warning, may_ask=False)
+        return notify(replace(state, phase=Armed(asked, context.now_us)), TapNotice.CONFIRM_CREDIT, asked, warning)
     assert context.terms is not None and isinstance(presented.view, BlankWristband | ValidWristband)
     draft = IntentDraft(
         tap_id=basket.tap_id,
@@ -481,7 +486,9 @@ def _on_committed(state: TapState, phase: phases.Committing, context: TapContext
         armed = next_in_queue(state.queue, intent)
     elapsed_ms = (context.now_us - phase.began_us) / 1000
     remainder = context.remainder_after(intent)
-    green = Green(intent, context.usable_after(intent), elapsed_ms, already_paid=False, remainder=remainder)
+    is_credit = intent.operation is Operation.REFUND and intent.info is CREDIT
+    warning = context.credit_warning(intent.card) if is_credit else ""
+    green = Green(intent, context.usable_after(intent), elapsed_ms, False, remainder, warning)
     open_intents = tuple(
         replace(opened, committed=True) if opened.intent.tap_id == intent.tap_id else opened
         for opened in state.open_intents

@@ -125,6 +125,10 @@ class TapVenue(Protocol):
         """Return the credit of the ticket with this id, and its loads."""
         ...
 
+    def credit_warning(self, card: bytes) -> str:
+        """Return what staff must know before they credit this wristband without a receipt, or an empty string."""
+        ...
+
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
         """Return the refunds to bank cards for which the till with this serial has recorded no outcome."""
         ...

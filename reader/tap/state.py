@@ -99,6 +99,7 @@ class TapContext:
     usable_after: Callable[[Intent], int] = lambda intent: record_of(intent.written).balance
     ticket_credit: Callable[[bytes], TicketCredit] = TicketCredit
     remainder_after: Callable[[Intent], events.Remainder] = lambda intent: events.Remainder()
+    credit_warning: Callable[[bytes], str] = lambda card: ""
 
     @property
     def cash_increment(self) -> int:

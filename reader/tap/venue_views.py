@@ -52,6 +52,7 @@ from reader.wristbands.account_usage import (
     usable_after,
 )
 from reader.wristbands.authorisation import PresentedWristband
+from reader.wristbands.interrupted_credits import describe_interrupted_credits
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
 from reader.wristbands.own_money import likely_allowance_minor, possible_allowance_minor
@@ -145,6 +146,9 @@ class VenueViews:
 
     def ticket_credit(self, ticket: bytes) -> TicketCredit:
         return self._views.tickets.credit(ticket)
+
+    def credit_warning(self, card: bytes) -> str:
+        return describe_interrupted_credits(self._views, card, self.currency)
 
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
         return [due.refund for due in self._views.card_refunds.due(serial)]

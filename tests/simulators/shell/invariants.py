@@ -187,6 +187,9 @@ class MonitoredVenue:
     def ticket_credit(self, ticket: bytes) -> TicketCredit:
         return self._inner.ticket_credit(ticket)
 
+    def credit_warning(self, card: bytes) -> str:
+        return self._inner.credit_warning(card)
+
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
         return self._inner.card_refunds_due(serial)
 

@@ -408,6 +408,9 @@ class _FakeVenue:
     def ticket_credit(self, ticket):
         return TicketCredit(ticket, 700, 700)
 
+    def credit_warning(self, card):
+        return ""
+
     def till_totals(self) -> Mapping[int, TillTotals]:
         return self._bar.signed
 
