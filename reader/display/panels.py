@@ -144,7 +144,7 @@ def steady_panel(
         case Idle():
             return _idle(state, currency, abilities, obstacle, backlog)
         case Armed():
-            return _armed(phase, currency, abilities)
+            return _confirm_credit(phase.basket, currency, abilities) or _armed(phase, currency, abilities)
         case Unfinished(intent=intent) if intent == state.given_up:
             panel = _amber(order_notice(TapNotice.CANNOT_FOLLOW, intent), currency, abilities)
             return replace(panel, choices=(Choice.CANCEL,))
@@ -208,11 +208,16 @@ def _idle(
     return Panel(Light.PLAIN, title, "", attendee, staff, choices)
 
 
+def _confirm_credit(basket: Basket, currency: Currency, abilities: Abilities) -> Panel | None:
+    """Keep the warning about a credit without receipt on the screen until staff cancel, or tap again."""
+    if basket.info is not CREDIT or not basket.note:
+        return None
+    question = replace(order_notice(TapNotice.CONFIRM_CREDIT, basket), note=basket.note)
+    return replace(_amber(question, currency, abilities), choices=(Choice.CANCEL,))
+
+
 def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
     basket, pays_guest = phase.basket, phase.basket.operation in PAYS_GUEST
-    if basket.info is CREDIT and basket.note:  # The question stays until staff have answered it.
-        question = replace(order_notice(TapNotice.CONFIRM_CREDIT, basket), note=basket.note)
-        return replace(_amber(question, currency, abilities), choices=(Choice.CANCEL,))
     title = basket.info.waiting_title
     split, limit = prompts.split_prompt(basket, currency, abilities), prompts.over_limit(basket, abilities)
     attendee = split or _("Tap your wristband.")

@@ -1,4 +1,4 @@
-"""Find what a guest may get twice: without a tap, and from a till that made up for it (spec/closing.md, "Risks").
+"""Find what a guest may get twice: without a tap, and from a till that made up for it (spec/closing.md).
 
 A credit without receipt does not say what it is for. So it never changes an outcome, because goodwill for a spilt beer
 must not cancel a top-up that the guest has paid. It is only named as a risk, whatever its amount:
