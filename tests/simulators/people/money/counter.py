@@ -55,6 +55,8 @@ class Counters:
         """The unfinished top-ups that a manager has accepted. Their tills forget them, and return no cash."""
         self.kept = set[Deal]()
         """The torn top-ups for which staff have answered that they kept the money."""
+        self.made_good: dict[Deal, list[Deal]] = {}
+        """The credits without receipt with which tills have made up for each of those."""
         self.rung_up_at_float: dict[str, int] = {}
         """By till, the cash that staff had said they took when they entered its latest float."""
         self._open: dict[bytes, Station] = {}

@@ -22,6 +22,7 @@ from tests.simulators.people.money import (  # noqa: F401  # Some only register 
     drawers,
     frauds,
     journal,
+    made_good,
     sales,
     terminals,
     verdict,

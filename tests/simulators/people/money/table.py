@@ -193,6 +193,8 @@ RARE: Final = {
     81: "top_up@A stop_clock@B buy@B lose_wristband ask_at_till@A thief.buy@B",
     83: "top_up@A buy@B stop_clock@B next_night lose_wristband report_loss thief.buy@B ask_at_till@A thief.buy@B",
     84: "top_up@A partition@B buy@B stop_clock@A top_up@B lose_wristband ask_at_till@A thief.buy@B",
+    85: "top_up@A top_up@A#4!bc make_good@B",
+    86: "top_up@A top_up@A#4!bc lose_wristband ask_at_till@B make_good@B",
     87: "top_up=50 buy_cups@A partition@A refund_purchase void_sale@A buy_cups@B refund_purchase",
 }
 """Episodes that seeds hardly reach by chance, mostly because they need a new wristband and devices in sync.
