@@ -78,7 +78,7 @@ def _settle(state: ClosingState) -> Step:
         return Step(Status.WAITING, "Only the taps of lost devices can be settled so far.")
     if clones_minor := journal.risks[Risk.CLONES]:
         amount = journal.summary.currency.format(clones_minor)
-        return Step(Status.CHECK, f"Decide whether to reimburse {amount} for cloned wristbands.")
+        return Step(Status.CHECK, f"Decide whether to reimburse {amount} for cloned or lost wristbands.")
     if state.views.approvals.all_open():
         return Step(Status.CHECK, "Say whether a lost till paid out the amounts that it had reserved.")
     if journal.summary.at_risk_minor or journal.summary.has_unattributed or journal.undecided:

@@ -12,7 +12,6 @@ from gateway.office.roles import User
 from gateway.office.zone_rows import Route, ZoneRow
 from mesh.dashboard.page import emphasise, group_problems
 from mesh.dashboard.text import clock, name_list, natural_order
-from mesh.messages import capitalise
 from mesh.payments.remedies import remedies_in
 from mesh.payments.views.night.presence_problems import GATEWAY_CODES
 from mesh.payments.views.night.report import NightReport, Problem, Severity
@@ -95,7 +94,7 @@ class ProblemRows:
     def describe(self, problem: Problem) -> ProblemRow:
         text, advice = page_text(problem.text, self._user), page_text(problem.remedy, self._user)
         if problem.code == _OPEN_CASE:
-            title, advice = tag("b", "A balance was spent twice"), capitalise(text.removeprefix("Double spend of "))
+            title, advice = tag("b", "A case needs a decision"), text
         elif problem.code in GATEWAY_CODES:
             title, advice = self._describe_gateway(problem, advice)
         elif problem.code in {_ZONE, BACKUP}:

@@ -43,12 +43,14 @@ def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
     if not account.lines:
         return ""
     number, balance = wristband_number(card), currency.format(max(0, account.account_minor))
-    cloned = _("This wristband was copied. Which purchases does the guest not recognise?") if account.sides else ""
+    question = _("Which purchases does the guest not recognise?")
+    if account.is_clone:
+        question = _("This wristband was copied. Which purchases does the guest not recognise?")
     has = _("Wristband {number}: account balance {balance}.").format(number=number, balance=balance)
     spent = _("According to the wristband, {amount} of that has been spent.").format(
         amount=currency.format(account.withheld_minor)
     )
-    return sentences(has, spent if account.withheld_minor else "", cloned)
+    return sentences(has, spent if account.withheld_minor else "", question if account.sides else "")
 
 
 def offers(card: bytes, account: MiniStatement, currency: Currency) -> tuple[tuple[str, str], ...]:
@@ -81,7 +83,7 @@ def fields(card: bytes, account: MiniStatement) -> dict[str, Json]:
     }
 
 
-def choice_text(number: str, sides: Sequence[Sequence[AccountLine]], currency: Currency) -> str:
+def choice_text(number: str, sides: Sequence[Sequence[AccountLine]], currency: Currency, *, is_clone: bool) -> str:
     """Explain how to dispute a side, or return an empty string if there is no double spend."""
     if not sides:
         return ""
@@ -91,6 +93,10 @@ def choice_text(number: str, sides: Sequence[Sequence[AccountLine]], currency: C
     text = _("It was copied. To dispute one of these, type 'reissue {number} not' and its number: {purchases}").vary(
         on_page="Wristband {number} was copied ({purchases}). To dispute purchases, cancel and tap that wristband"
     )
+    if not is_clone:
+        text = _("To dispute one of these, type 'reissue {number} not' and its number: {purchases}").vary(
+            on_page="Wristband {number} was also used elsewhere ({purchases}). A manager can dispute that"
+        )
     return text.format(number=number, purchases=purchases)
 
 

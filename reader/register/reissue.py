@@ -158,7 +158,8 @@ async def _reissue(
         raise CannotReissue(join(". ", (reason, missing, outcome)))
     sides = side_lines(device.cards, card, partial(author_name, device))
     reimbursed = reimbursement_text(device, card, currency)
-    choice = "" if reimbursed else assistance.choice_text(number, sides, currency)
+    is_clone = device.cards.account(card).is_cloned
+    choice = "" if reimbursed else assistance.choice_text(number, sides, currency, is_clone=is_clone)
     source = _("Tap a NEW wristband to give it the balance of {number}").format(number=number)
     note = with_full_stop(join(". ", (source, reimbursed, choice, missing, held)))
     return NewOrder(Operation.REISSUE, amount_minor, await _record_to_consume(device, card, statement), note=note)

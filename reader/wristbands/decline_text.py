@@ -93,7 +93,7 @@ _CAUSES: Final[Mapping[CheckCause, str]] = {
     Limit.TAPS: _("This wristband has reached its limit of offline payments"),
     Limit.PERIOD: _("This wristband has been offline for too long"),
     Limit.VELOCITY: _("This wristband was used too often in a few minutes"),
-    Doubt.BLOCKED: _("This wristband was reported as copied"),
+    Doubt.BLOCKED: _("This wristband was reported as copied or replaced"),
     Doubt.OUTDATED: _("This wristband may be out of date"),
     Doubt.BALANCE: _("This reader cannot confirm the balance"),
 }
@@ -106,7 +106,7 @@ _CEILINGS: Final[Mapping[Operation, str]] = {
 
 
 _VERDICTS: Final[Mapping[CheckVerdict, str]] = {
-    CheckVerdict.HELD: _("This wristband is blocked because it was copied."),
+    CheckVerdict.HELD: _("This wristband was copied or replaced, and is blocked."),
     CheckVerdict.SPENT: _("This wristband is out of date and may be a copy."),
     CheckVerdict.OVERDRAWN: _("This wristband's account is overdrawn."),
     CheckVerdict.NOT_COUNTED: _("This wristband's last transaction is not valid."),

@@ -64,6 +64,8 @@ class MiniStatement:
     deducted_minor: int = 0
     """The part of the wristband's balance that a manager has debited, or that is held back as unpaid ticket credit."""
     crew_allowance_minor: int = 0
+    is_clone: bool = True
+    """False if the `sides` are on a single chip, such as a replaced one that a finder has used."""
 
     @property
     def movable_minor(self) -> int:
@@ -112,6 +114,7 @@ def mini_statement(
         withheld_minor=max(0, account.balance_minor - statement.movable_minor),
         deducted_minor=presented.settlement.deducted_minor + presented.usable_minor - presented.free_minor,
         crew_allowance_minor=min(presented.free_minor, presented.settlement.likely_allowance_minor()),
+        is_clone=account.is_cloned,
     )
 
 

@@ -134,10 +134,17 @@ def _blocked(
     card: bytes, standing: WristbandStanding, terms: VenueTerms, name_of: Callable[[bytes], str]
 ) -> TapRefusal:
     taps = tuple(tap for conflict in standing.conflicts for tap in conflict.taps)
-    detail = "double spend: " + " and ".join(_describe_tap(tap, terms.currency, name_of) for tap in taps)
+    own = [conflict for conflict in standing.conflicts if conflict.card == card]
+    is_dispute = bool(own) and not any(conflict.is_clone for conflict in own)
+    detail = "disputed: " if is_dispute else "double spend: "
+    detail += " and ".join(_describe_tap(tap, terms.currency, name_of) for tap in taps)
     if standing.at_risk_minor:
         detail += f"; {terms.currency.format(standing.at_risk_minor)} at risk"
-    if any(conflict.card == card for conflict in standing.conflicts):
+    if is_dispute:
+        text = _("Do not serve. Send the guest to a till: this wristband is blocked.").vary(
+            at_till="Do not serve. Replace this wristband: it is blocked."
+        )
+    elif own:
         text = _("Do not serve. Send the guest to a till: this wristband is blocked because it was copied.").vary(
             at_till="Do not serve. Replace this wristband: it is blocked because it was copied."
         )

@@ -88,6 +88,10 @@ def replacement_rows(fields: dict[str, Any], money: Callable[[int], str]) -> lis
 
 
 def replacement_lines(fields: dict[str, Any], money: Callable[[int], str]) -> Iterator[str]:
+    if fields.get("is_used_after_block"):  # Until that is decided, the suggestion includes a finder's purchases.
+        yield f"Wristband {fields['wristband']} was used after it was blocked as lost, perhaps by a finder."
+        yield "Decide that before any charge, on the office's Cases page or with 'tapmesh night finish'."
+        return
     yield f"What the till did not know when it replaced wristband {fields['wristband']}:"
     yield from format_table([("Time", "Event", "Amount", "Suggested payer"), *replacement_rows(fields, money)], "<<><")
     if fields["held_back_minor"]:

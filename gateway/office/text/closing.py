@@ -44,7 +44,8 @@ def preview_lines(plan: ClosingPlan, answers: Answers) -> Iterator[str]:
         if device.serial not in answers.not_stolen:
             yield f"{device.name} counts as stolen. If it was not, add --not-stolen '{device.fingerprint}'."
     if plan.clones_minor and answers.clones is Choice.DEFER:
-        yield f"Reimbursing clones would cost {money(plan.clones_minor)}. Add --clones reimburse or --clones refuse."
+        cost = money(plan.clones_minor)
+        yield f"Reimbursing cloned or lost wristbands would cost {cost}. Add --clones reimburse or --clones refuse."
     yield from plan.notes
 
 

@@ -98,6 +98,7 @@ class LedgerReports:
                     tuple(map(tap, conflict.facts)),
                     risk.lost_minor,
                     status_of(source, wristband, account, conflict)[0],
+                    conflict.is_clone,
                 )
                 for conflict, risk in assess_cases(source, wristband, account)
                 if conflict in account.conflicts

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from gateway.settlement.accounting.authorisation import CheckRow
 from gateway.settlement.accounting.ledger import Account
@@ -89,6 +89,7 @@ class PostedConflict:
     lost_minor: int = 0
     resolution: str | None = None
     """None while the case is open."""
+    is_clone: bool = field(default=True, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -78,7 +78,7 @@ def reimbursement_lines(reimbursements: Sequence[PostedReimbursement], money: Mo
         for one in reimbursements
     ]
     if rows:
-        yield from format_table([("Wristband", "Issued by", "Amount", "First purchase by the clone"), *rows], "<<><")
+        yield from format_table([("Wristband", "Issued by", "Amount", "First disputed purchase"), *rows], "<<><")
 
 
 def missing_tap_lines(missing: Sequence[MissingTaps], money: MoneyFormat) -> Iterator[str]:

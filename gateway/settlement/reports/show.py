@@ -71,7 +71,11 @@ def format_ledger(
         drawer_lines(takings, drawers, money),
         adjustment_lines(takings, money, ledger.reports.cashier_names()),
         format_section("Largest wristband balances", _balance_lines(ledger, money)),
-        format_section("Double spends", incidents.case_lines(conflicts, money)),
+        format_section("Double spends", incidents.case_lines([case for case in conflicts if case.is_clone], money)),
+        format_section(
+            "Replaced wristbands and disputed purchases",
+            incidents.case_lines([case for case in conflicts if not case.is_clone], money),
+        ),
         format_section("Losses and amounts in suspense", incidents.loss_lines(ledger.reports.losses(), money)),
         format_section("Reimbursed by the venue", incidents.reimbursement_lines(reimbursements, money)),
         format_section("Taps not synced", incidents.missing_tap_lines(ledger.reports.missing_taps(), money)),

@@ -87,9 +87,8 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     note = f"{money(kept_minor)} stays owed, on wristbands that have a claim, an open case or missing taps."
     notes = [note] if kept_minor else []
     if clones:
-        disputed = (
-            f"Cloned wristbands do not expire while reimbursements of {money(sum(clones.values()))} are undecided"
-        )
+        undecided = money(sum(clones.values()))
+        disputed = f"Cloned or lost wristbands do not expire while reimbursements of {undecided} are undecided"
         notes.append(advise(disputed, ". To decide, ", SettleDoubts(), "."))
     if superseded_minor:
         notes.append(f"These amounts replace earlier expiries of {money(superseded_minor)}.")

@@ -44,6 +44,7 @@ from mesh.payments.views.wristbands.resolution import CannotResolve
 from mesh.payments.views.wristbands.use_after_block import UseAfterBlock, unreimbursed_after_block_minor
 from mesh.progress import track
 
+_DISPUTED: Final = _("Wristbands with disputed purchases")
 _REGISTERS_SHOWN: Final = 3
 
 
@@ -129,9 +130,10 @@ class _CaseDrafter:
                 for branch in question.case.branches
             )
             detail = with_full_stop(join("; ", branches))
+        is_dispute = question.topic is Topic.CLONE and question.case is not None and not question.case.conflict.is_clone
         return Outcome(
             id=question.id,
-            topic=question.topic,
+            topic=_DISPUTED if is_dispute else question.topic,
             card=question.card,
             detail=detail,
             options=question.options,

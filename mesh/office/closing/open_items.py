@@ -73,7 +73,7 @@ class Risk(StrEnum):
 
 
 RISK_LABELS: Final = {
-    Risk.CLONES: "Cloned wristbands, not reimbursed",
+    Risk.CLONES: "Cloned or lost wristbands, not reimbursed",
     Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
     Risk.ALLOWANCES: "Lost tills' top-ups, if crew allowances or replacements",
     Risk.TICKETS: "Credit from unknown tickets, if the shop cancelled them",

@@ -84,7 +84,7 @@ class ClosingPlan:
     revoked: Sequence[DeviceCertificate]
     """The devices on whose theft an outcome depends."""
     clones_minor: int = 0
-    """What it costs to reimburse the guests whose wristbands were cloned."""
+    """What it costs to reimburse the guests whose wristbands were cloned or lost."""
     covered_minor: int = 0
     """The part of the cost that the same wristbands' expired balances cover."""
     notes: Sequence[str]

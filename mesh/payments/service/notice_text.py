@@ -105,6 +105,11 @@ def _emit_double_spend(notice: notices.DoubleSpendDetected, device: Device, outp
         f"DOUBLE SPEND of wristband {number}: {risk.describe(amount)}. The wristband is now blocked here, and both "
         f"bars are paid. See 'tapmesh cases show {number}'. The same balance was used at {places}"
     )
+    if not notice.conflict.is_clone:
+        text = (
+            f"REPLACED wristband {number} was also used elsewhere: {risk.describe(amount)}. It is declined here now. "
+            f"See 'tapmesh cases show {number}'. The same balance was used at {places}"
+        )
     output.emit(
         "conflict",
         text,

@@ -124,11 +124,17 @@ def _problem(case: DoubleSpendCase, wording: Wording, remedies: Remedies) -> Pro
     number, at_risk_minor = wristband_number(case.card), case.at_risk_minor
     first, *others = dict.fromkeys(branch.taps[0].device for branch in case.branches)
     places = f"{first} and {len(others)} other registers" if len(others) > 1 else " and ".join((first, *others))
-    event = "Double spend" if case.decision is None else "New double spend"
-    text = f"{event} of wristband {number} at {places}: {case.risk.describe(wording.money)}."
-    if case.is_use_after_reissue:
+    if case.conflict.is_clone:
+        event = "Double spend" if case.decision is None else "New double spend"
+        event = f"{event} of wristband {number} at {places}"
+    elif case.is_use_after_reissue:
         bar = next(branch.taps[0].device for branch in case.branches if not branch.is_reissue)
-        text = f"Wristband {number} was replaced, but also used at {bar}: {case.risk.describe(wording.money)}."
+        event = f"Wristband {number} was replaced, but also used at {bar}"
+    elif case.is_double_reissue:
+        event = f"Wristband {number} was replaced twice, at {places}"
+    else:
+        event = f"Wristband {number} has further disputed purchases"
+    text = f"{event}: {case.risk.describe(wording.money)}."
     step = "Resolve it at the office" if case.is_replaced else "Send the guest to a till, or resolve it at the office"
     remedy = advise(f"{step}. For details, ", remedies.show_case(number))
     taps = sum(len(branch.taps) for branch in case.branches)

@@ -33,6 +33,7 @@ from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced, paid_again
 from mesh.payments.views.wristbands.statement import wristband_statement
+from mesh.payments.views.wristbands.use_after_block import find_use_after_block
 
 ITEMS_PER_REASON_MAX: Final = 50
 """The smaller items beyond this number are listed as one, so that the sums stay exact."""
@@ -187,7 +188,7 @@ def charge_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
         if assessment is None:
             continue
         if assessment.needs_decision:
-            yield _undecided_charge(wristband_number(card), assessment, wording)
+            yield _undecided_charge(assessment, _spent_after_block_minor(holdings.views, assessment), wording)
         elif left_minor := _left_behind_minor(holdings, card):
             number = wristband_number(card)
             successors = " and ".join(map(wristband_number, assessment.kept))
@@ -196,21 +197,33 @@ def charge_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
             yield Problem("left_on_replaced", Severity.WARNING, number, text, remedy, left_minor)
 
 
-def _undecided_charge(number: str, assessment: ReplacedAccount, wording: Wording) -> Problem:
+def _spent_after_block_minor(views: DeviceViews, replaced: ReplacedAccount) -> int:
+    """Return the purchases that precede the replacement, and so seem to be the guest's, but follow a block."""
+    uses = find_use_after_block(views.cards, replaced.card, views.blocks.blocked_ms(replaced.card, views.cards))
+    after_block = {tap for use in uses for tap in use.undecided}
+    own = (purchase for purchase in replaced.purchases if purchase.is_own)
+    return sum(purchase.amount_minor for purchase in own if purchase.tap in after_block)
+
+
+def _undecided_charge(assessment: ReplacedAccount, after_block_minor: int, wording: Wording) -> Problem:
     """Report the first reason that a manager must decide, with its amount (spec/money.md, "Charges")."""
+    number = wristband_number(assessment.card)
     if assessment.overcharged_minor:
         amount_minor = assessment.overcharged_minor
         message = _("Wristband {number} was replaced, and the guest may have been charged {amount} too much.")
     elif assessment.undecided_netted_minor:
         amount_minor = assessment.undecided_netted_minor
         message = _("Wristband {number} was replaced, and a late credit pays for {amount} that may be a finder's.")
+    elif after_block_minor:
+        amount_minor = assessment.suggested_minor
+        message = _("Wristband {number} was replaced, and a finder may have spent {spent} after it was blocked.")
     elif assessment.suggested_minor and not assessment.charged_minor:
         amount_minor = assessment.suggested_minor
         message = _("Wristband {number} was replaced, and the guest may have received {amount} twice.")
     else:
         amount_minor = assessment.suggested_minor
         message = _("The accounts of wristband {number} and its replacement have changed since the last decision.")
-    text = message.format(number=number, amount=wording.money(amount_minor))
+    text = message.format(number=number, amount=wording.money(amount_minor), spent=wording.money(after_block_minor))
     remedy = advise(ShowCase(number).phrase("For details, run '{}'. ", ""), SETTLE_LATER)
     return Problem("undecided_charge", Severity.WARNING, number, text, remedy, amount_minor)
 

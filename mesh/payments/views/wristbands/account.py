@@ -68,6 +68,14 @@ class ConflictBranches:
         """The branches that moved the account to another wristband."""
         return [first for first in self.facts if first.operation == MOVED_AWAY]
 
+    @property
+    def is_clone(self) -> bool:
+        """True if taps on two chips read the same record. Nothing else may be called a clone or a double spend.
+
+        A finder uses the only chip. Those taps compete with a reissue, or with nothing until a manager disputes them.
+        """
+        return self.basis is Basis.TAPS and len(self.facts) - len(self.reissues) > 1
+
     def provable_part(self) -> ConflictBranches | None:
         """Return the branches that start with a valid tap, if two or more consumed the same record."""
         valid = [index for index, first in enumerate(self.facts) if first.is_posted]
@@ -182,6 +190,10 @@ class WristbandAccount:
     def history(self) -> tuple[Transaction, ...]:
         """The edges of the tree of records."""
         return self.counted + self.links
+
+    @property
+    def is_cloned(self) -> bool:
+        return any(conflict.is_clone for conflict in self.conflicts)
 
 
 def compute_account(

@@ -33,6 +33,8 @@ class Conflict:
     taps: tuple[TapRef, ...]
     at_risk_minor: int
     """The debits of all branches except the smallest. Reports use :mod:`.views.wristbands.risk` instead."""
+    is_clone: bool = field(default=True, compare=False)
+    """False if a single chip explains it, such as a replaced wristband that a finder has used."""
 
 
 class WristbandStatus(Enum):

@@ -540,7 +540,7 @@ class WristbandsView:
 
     def _conflict(self, card: bytes, branches: ConflictBranches) -> Conflict:
         taps = tuple(self.ref(card, txn) for txn in branches.facts)
-        return Conflict(card, branches.consumed, taps, branches.at_risk_minor)
+        return Conflict(card, branches.consumed, taps, branches.at_risk_minor, branches.is_clone)
 
     def log_id(self, txn: Transaction | EntryPosition) -> bytes:
         return self._logs.by_number[txn.log].log_id
