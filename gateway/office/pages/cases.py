@@ -117,6 +117,7 @@ def _read_state(replica: Replica, card: bytes) -> Fields:
         "account_version": len(account.claims),
         "carried": [(wristband_number(one.other), one.amount_minor) for one in account.carried],
         "is_blocked": bool(blocking_conflicts(account)),
+        "is_cloned": account.is_cloned,
         "loss": describe_block(replica.holdings.views, card),
         "has_reservation": bool(replica.holdings.views.approvals.open(card)),
     }

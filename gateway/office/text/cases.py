@@ -235,7 +235,8 @@ def _status_lines(case: Fields, *, is_netted: bool) -> Iterator[str]:
 
 
 def _clone_lines(case: Fields) -> Iterator[str]:
-    yield "Each branch lists the taps of one copy. Ask the guest which branch is theirs, then run at the office:"
+    copies = "Each branch lists the taps of one copy. " if case["is_clone"] else ""
+    yield f"{copies}Ask the guest which branch is theirs, then run at the office:"
     yield from format_table(
         (f"  tapmesh cases resolve {case['id']} {action}", f"# {effect}") for action, effect in _ACTION_EFFECTS.items()
     )

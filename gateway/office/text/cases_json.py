@@ -37,6 +37,7 @@ from mesh.payments.views.wristbands.movements import Activity, Movement, account
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.other_hands import list_taps
 from mesh.payments.views.wristbands.payouts import SignedPayout, paid_out_minor
+from mesh.payments.views.wristbands.questions import ask_about_block
 from mesh.payments.views.wristbands.reimbursements import net_debit
 from mesh.payments.views.wristbands.replacements import previous_wristbands, with_successors
 from mesh.payments.views.wristbands.risk import SPENDING
@@ -62,6 +63,8 @@ def show_document(source: CaseSource, name: str) -> Fields:
         previous = previous_wristbands(source.wristband_source().cards, card).values()
         replacement = next((replacement_fields(source, one.card) for _, one in previous if one.needs_decision), None)
     named = match_cases(name, cases) if cases or replacement is None else []
+    if replacement:
+        replacement["is_used_after_block"] = ask_about_block(source, bytes.fromhex(replacement["card"])) is not None
     return cases_document(source, named) | ({"replacement": replacement} if replacement else {})
 
 
@@ -192,6 +195,7 @@ def _case_fields(source: CaseSource, case: DoubleSpendCase) -> Fields:
         "credited_minor": case.credited_minor,
         "is_blocked": case.is_blocked,
         "is_replaced": case.is_replaced,
+        "is_clone": case.conflict.is_clone,
         "is_use_after_reissue": case.is_use_after_reissue,
         "resolution": None if case.resolution is None else case.resolution.value,
         "is_deferred": case.resolution is not None and case.is_deferred,
