@@ -256,8 +256,16 @@ class Checkout:
         venue, device = self._venue, AuthorisingDevice(self._identity.roles, self._key_id)
         lookups = (venue.name_of, venue.account_of, self._storage_obstacle, venue.voucher_uses)
         of_intents = self._standing_after, self._usable_after
-        of_credits = venue.ticket_credit, self._remainder_after, venue.credit_warning
-        return TapContext(self._now_us(), venue.terms(), device, *lookups, *of_intents, *of_credits)
+        return TapContext(
+            self._now_us(),
+            venue.terms(),
+            device,
+            *lookups,
+            *of_intents,
+            venue.ticket_credit,
+            self._remainder_after,
+            venue.credit_warning,
+        )
 
     def _usable_after(self, intent: Intent) -> int:
         read = record_of(intent.witness) if intent.witness else None

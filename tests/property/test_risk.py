@@ -188,7 +188,8 @@ def test_device_and_ledger_show_the_same_amounts(new_ledger, events, expected):
         report, text = ledger_report(ledger), "\n".join(format_ledger(ledger, 0))
         assert cases_document(ledger.reports.cases(), find_cases(ledger.reports.cases())) == document
     assert total([report]) == total(report["conflicts"]) == expected
-    rows = [cells[:4] for cells in section(text, "Double spends")]
+    titles = (title for title in ("Double spends", "Replaced wristbands and disputed purchases") if title in text)
+    rows = [cells[:4] for title in titles for cells in section(text, title)]
     for case in replica.cases():
         status = (case.resolution or "open").replace("_", " ").capitalize()
         assert [case.id, status, *(f"{minor / 100:.2f}" for minor in case.risk)] in rows

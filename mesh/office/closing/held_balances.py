@@ -106,7 +106,7 @@ def ticket_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) ->
             charge = replace(charge, wristband_minor=0)
         if duplicate.open_minor < 0:
             detail = _("{amount} of ticket {ticket} was charged, but is valid again.")
-            options = {"charge": _("Give it back")}
+            options: dict[str, str] = {"charge": _("Give it back")}
         else:
             cancelled = _("{amount} of ticket {ticket} was cancelled after it was loaded.")
             detail = cancelled if duplicate.cancelled_minor else _("{amount} of ticket {ticket} was loaded twice.")
@@ -134,7 +134,7 @@ def stale_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> 
     for body, text, _remedy in by_subject.values():
         row_id = adjustment_id(body)
         if is_obsolete_correction(views.cards, body):
-            options = {"cancel": _("Cancel it")}
+            options: dict[str, str] = {"cancel": _("Cancel it")}
         elif body.reason is Reason.CORRECTION:
             options = {"cancel": _("Cancel it"), "keep": "Keep it"}
         else:

@@ -40,7 +40,8 @@ def check_named(festival: Festival, journal: EventJournal) -> None:
         for torn in counters.credited.intersection(guest.deals, counters.made_good):
             trusted = (credit for credit in counters.made_good[torn] if festival.truth.is_trusted(credit, office))
             twice += min(torn.amount, sum(credit.amount for credit in trusted))
-        given = sum(max(0, deal.amount) for deal in guest.of(Flow.GOODS))
+        taps = (deal for deal in festival.truth.deals() if deal.wristband in guest.wristbands)
+        given = sum(max(0, deal.amount) for deal in taps if deal.flow in {Flow.GOODS, Flow.FORGERY})
         named = sum(named_risk(festival, journal, band, Risk.MADE_GOOD) for band in guest.wristbands)
         message = f"{guest.name} got {euros(twice)} twice, and Summary names {euros(named)}"
         festival.require(twice <= named <= given, Assertion.DIFFERENCE_NAMED, message)

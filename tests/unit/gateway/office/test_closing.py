@@ -127,8 +127,8 @@ def test_row_that_is_left_open_stays_so_and_holds_up_no_other_payment(ended):
 
 @pytest.mark.full
 def test_preview_with_more_rows_than_a_form_has_fields_is_changed_and_confirmed(ended, monkeypatch):
-    def many_rows(holdings, answers):
-        for row in plan.interrupted_tap_outcomes(holdings, answers):
+    def many_rows(holdings, answers, only):
+        for row in plan.interrupted_tap_outcomes(holdings, answers, only):
             yield row
             yield from (replace(row, id=f"z{index}", entries=()) for index in range(FIELDS_MAX))
 

@@ -112,7 +112,7 @@ def test_outage_waives_no_check_of_a_payout(world, bar):
     [
         ({"account_minor": 0, "has_other_history": True}, "This reader cannot confirm the balance"),
         ({"account_minor": -15_000}, "This reader cannot confirm the balance"),
-        ({"is_blocked_elsewhere": True}, "This wristband was reported as copied"),
+        ({"is_blocked_elsewhere": True}, "This wristband was reported as copied or replaced"),
         ({"unsettled_minor": 10**6}, "This wristband has reached its offline spending limit"),
     ],
 )

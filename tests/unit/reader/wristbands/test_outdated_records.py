@@ -122,7 +122,7 @@ def test_blocked_wristband_is_not_topped_up(site, main, remote, chip):
     site.sync(other)
     settle(site, main, remote)
     assert not remote.perform(chip, Operation.TOP_UP, 700)
-    assert "blocked because it was copied" in reds(remote.screens)[-1].refusal.staff
+    assert "copied or replaced, and is blocked" in reds(remote.screens)[-1].refusal.staff
 
 
 def test_erased_wristband_is_not_issued_again(site, remote, chip):
