@@ -92,6 +92,8 @@ def _settle(state: ClosingState) -> Step:
 def _enter_totals(state: ClosingState) -> Step:
     if (journal := state.journal) is None:
         return _NOT_YET
+    if journal.totals.is_outdated:
+        return Step(Status.AVAILABLE, "The registers' takings have changed since you entered them. Correct them.")
     if journal.totals.is_needed:
         return Step(Status.AVAILABLE, "How much cash and how much by card really arrived?")
     if journal.totals.stated:
@@ -138,7 +140,7 @@ def _pay_traders(state: ClosingState) -> Step:
     if journal.awaits_lost_tills:
         return Step(Status.AVAILABLE, "First record what each trader's lost till took.")
     if Account.TRADERS in journal.open_accounts():
-        return Step(Status.AVAILABLE, f"Issue the final statements, and {DEBTS[Account.TRADERS]}.")
+        return Step(Status.AVAILABLE, f"Issue the final statements. Then {DEBTS[Account.TRADERS]}.")
     if not journal.has_unsigned_outcomes and Account.TRADERS in map(parent_of, journal.balances()):
         return Step(Status.DONE, "Nothing is owed. Check that each trader has a final statement.")
     return _without_debt(journal)

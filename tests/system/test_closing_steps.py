@@ -1,10 +1,13 @@
 """An ordinary event with the real programs, finished in a browser by following the Closing page."""
 
+import json
 import shutil
 from collections import Counter
 
 import pytest
 
+from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.service.night import open_holdings
 from tests.support.browser.office import RESULT, link_to, open_office_user
 from tests.support.processes.commands import GATEWAY, TAPMESH
 from tests.support.processes.deployment import HOST, LOCAL_OPTIONS, Reader, create_office, enrol, peer_option, stop
@@ -195,3 +198,43 @@ def test_ordinary_event_is_finished_with_two_decisions(tmp_path, stack, require_
         "Own sales:no VAT stated": -100 * event.sales,
         "Losses and reimbursements": -100 * (event.owed["finder"] + event.owed["thief"]),
     }
+
+
+@pytest.mark.full
+def test_running_till_that_hears_of_the_last_archive_does_not_outdate_it(tmp_path, stack):
+    """It answers the archive of the corrections by ending its shift, and closing them."""
+    venue = create_office(tmp_path / "event")
+    till = Reader(enrol(venue, "Till", "reader", "till"), stack)
+    laptop = enrol(venue, "Laptop", "gateway", "settlement")
+    ledger = f"--ledger-listen={HOST}:{free_tcp_ports(1)[0]}"
+    peer = peer_option(stack.enter_context(Program(GATEWAY, "run", "--dir", laptop, *LOCAL_OPTIONS, ledger)))
+    till.start(peer)
+
+    def office(*words):
+        return run_ok(TAPMESH, *words, "--venue", venue, "--no-mdns", f"--interface={HOST}", peer)
+
+    def progress():
+        return json.loads(office("night", "finish", "--json"))
+
+    def archive_when_asked(night):
+        eventually(lambda: any(step["step"] == "archive" and step["status"] == "next" for step in progress()["steps"]))
+        run_ok(TAPMESH, "night", "close", venue, "--night", str(night), "--out", tmp_path / f"{night}.zip")
+        office("venue", "publish")
+
+    def office_has_that_close():
+        office("venue", "publish")
+        with open_holdings(venue / "manager") as holdings:
+            return any(mark.body == NightMark(NightEvent.CLOSED, 2) for mark in holdings.views.closes.marks())
+
+    assert till.tap("topup 25.00", "ann")["event"] == "green"
+    till.request("close", "closed")
+    archive_when_asked(1)
+    office("night", "end-event", "--night=1")
+    assert till.tap("payout", "ann")["event"] == "green"
+    eventually(lambda: "pay the guests" not in progress()["verdict"])
+    office("adjust", "totals", "--cash=0", "--card=0")
+    archive_when_asked(2)
+    while till.program.until("closed")["night"] != 2:
+        pass
+    eventually(office_has_that_close)
+    eventually(lambda: progress()["finished"])

@@ -107,7 +107,7 @@ def _is_outdated(path: Path, state: ClosingState) -> bool:
     stated = read_stated_figures(path)
     if stated is None:
         return False
-    if state.last_night is not None and stated == state.report.nights[-1]:
+    if state.last_night is not None and stated.night >= state.last_night:
         return state.final_archive is None or state.final_archive.location != archive_location(state.venue, path)
     return stated not in state.report.nights
 

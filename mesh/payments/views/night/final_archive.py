@@ -8,11 +8,15 @@ notes where each log ended in the archive, and looks at what the logs have gaine
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
+from mesh.core.chain import Fields
 from mesh.core.kinds import Kind, Lane
-from mesh.payments.entries.fields import KIND
+from mesh.errors import PeerError
+from mesh.payments.entries.fields import BODY, KIND
+from mesh.payments.entries.till import NOT_COUNTED, TillAction, decode_till
 from mesh.payments.views.night.holdings import Holdings
 
 _HOUSEKEEPING_KINDS: Final = frozenset(
@@ -37,12 +41,16 @@ _HOUSEKEEPING_KINDS: Final = frozenset(
         Kind.END,
         Kind.RULES,
         Kind.SIGN_OFF,
-        # The archive's own announcement
+        # The archive's own announcement, and the closes with which running registers answer it
+        Kind.CLOSE,
         Kind.NIGHT_END,
         Kind.NIGHT_MARK,
+        # Statements only repeat what the books say.
+        Kind.ADJUSTED_STATEMENT,
+        Kind.TRADER_STATEMENT,
     }
 )
-"""The control entries that keep arriving while the devices are packed away. Any other kind outdates the archive, so
+"""The entries that keep arriving while the devices are packed away. Any other kind outdates the archive, so
 one that is forgotten here costs another archive, and never a false "Finished"."""
 
 
@@ -69,7 +77,15 @@ class FinalArchive:
         held_seq = holdings.held_seq(log_id)
         if lane is Lane.TELEMETRY or held_seq <= archived_seq:
             return False
-        if lane is Lane.MONEY:
-            return True
         later = holdings.batches(log_id, archived_seq + 1, held_seq)
-        return any(fields[KIND] not in _HOUSEKEEPING_KINDS for batch in later for fields in batch.fields)
+        return not all(_is_housekeeping(fields) for batch in later for fields in batch.fields)
+
+
+def _is_housekeeping(fields: Fields) -> bool:
+    if fields[KIND] != Kind.TILL:
+        return fields[KIND] in _HOUSEKEEPING_KINDS
+    # A register that closes by itself ends its shift without a count, and signs its cashier out.
+    with suppress(PeerError):
+        till = decode_till(fields[BODY])
+        return till.what is TillAction.SIGN_IN or (till.what is TillAction.CLOSE and till.note == NOT_COUNTED)
+    return False

@@ -204,3 +204,9 @@ def test_last_steps_offer_to_erase_the_claims_and_erasing_leaves_the_event_finis
         assert "/payouts#erase" not in browser.get("/closing").links
     after = progress(event)
     assert (after["verdict"], after["statuses"]) == (before["verdict"], before["statuses"])
+
+
+def test_statement_that_is_issued_last_leaves_the_event_finished(settled):
+    archive(settled)
+    assert "final new" in settled.command("traders", "statement", "Tacos", "--out", settled.directory / "statements")
+    assert progress(settled)["finished"]
