@@ -88,6 +88,9 @@ def _journal_fields(journal: EventJournal) -> dict[str, object]:
             }
             for device, since_ms in journal.lost_devices
         ],
+        "interrupted_returns": [
+            {"device": device.name, "serial": str(device.serial)} for device in journal.interrupted_returns
+        ],
         **journal.summary.finality.fields(),
     }
 

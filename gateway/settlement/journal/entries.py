@@ -13,6 +13,7 @@ from functools import partial
 from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsReport, local_date
 from gateway.settlement.journal.accounts import Account, parent_of
 from gateway.settlement.journal.draft import Heading, JournalDraft, JournalEntry, due_to, is_item, sum_balances
+from gateway.settlement.journal.interrupted_returns import find_interrupted_returns
 from gateway.settlement.journal.lost_devices import UnknownAmounts, find_surpluses, find_unknown_amounts
 from gateway.settlement.journal.totals import (
     TotalsCheck,
@@ -25,6 +26,7 @@ from gateway.settlement.journal.totals import (
 from gateway.settlement.journal.traders import TraderEntries
 from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.summary import ClosingSummary, is_plain_load, replica_summary
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
 from mesh.messages import capitalise
 from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, sum_risks
@@ -66,6 +68,8 @@ class EventJournal:
     totals: TotalsCheck
     lost_devices: Sequence[LostDevice]
     unknown_amounts: UnknownAmounts
+    interrupted_returns: Sequence[DeviceCertificate]
+    """Traders' registers at which an interrupted deposit return may hide the goods of its order."""
     open_items: Sequence[OpenItem]
     awaits_lost_tills: bool
     """True until the treasurer has recorded what traders' lost tills took."""
@@ -122,6 +126,7 @@ def build_journal(
         totals=totals,
         lost_devices=lost,
         unknown_amounts=find_unknown_amounts(lost, sellers),
+        interrupted_returns=find_interrupted_returns(holdings.views, sellers),
         open_items=find_open_items(holdings, reporter.undecided, find_surpluses(totals, lost, lost_tills.values())),
         awaits_lost_tills=any(till.credits.awaits_takings for till in lost_tills.values()),
         unsold_returns_minor=0 if summary.finality.is_provisional else unsold_returns_minor(holdings.views),

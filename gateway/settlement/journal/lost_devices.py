@@ -61,12 +61,12 @@ def find_unknown_amounts(lost: Iterable[LostDevice], sellers: Sellers) -> Unknow
     by_kind = {
         Unsynced.TOP_UPS: [device for device in devices if Role.TILL in device.roles],
         Unsynced.REFUNDS: devices,
-        Unsynced.TAKINGS: [device for device in devices if _may_be_traders(device, sellers)],
+        Unsynced.TAKINGS: [device for device in devices if may_be_traders(device, sellers)],
     }
     return {kind: found for kind, found in by_kind.items() if found}
 
 
-def _may_be_traders(device: DeviceCertificate, sellers: Sellers) -> bool:
+def may_be_traders(device: DeviceCertificate, sellers: Sellers) -> bool:
     """An offline register may have stayed at any bar that it was ever sent to, or at none."""
     bars = ("", *sellers.book.bars.history(device.name))
     nights = range(1, sellers.last_night + 1)

@@ -154,6 +154,9 @@ def journal_caveats(journal: EventJournal) -> Iterator[str]:
         )
         amount = "A further, unknown amount" if risk_minor else "An unknown amount"
         yield f"{amount} may be owed for what lost devices never synced: {'; '.join(places)}."
+    if journal.interrupted_returns:
+        names = format_list([device.name for device in journal.interrupted_returns], _NAMES_MAX)
+        yield f"Traders may be owed an unknown amount for goods sold with an interrupted deposit return at {names}."
 
 
 def _remaining_steps(journal: EventJournal) -> list[str]:

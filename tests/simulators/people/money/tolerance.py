@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.entries import EventJournal
+from gateway.settlement.journal.text import journal_caveats
 from mesh.office.closing.cases import unreimbursed_after_blocks
 from mesh.office.closing.open_items import Risk
 from mesh.payments.views.night.cases import HeldCases
@@ -27,6 +28,16 @@ class Tolerance:
         self._truth = festival.truth
         self._office = festival.venue.office.name
         self._like_balance_syncs = set(self._named_as_balance_syncs(journal))
+        self.returns_with_goods = set(self._named_returns_with_goods(journal))
+
+    def _named_returns_with_goods(self, journal: EventJournal) -> Iterator[Deal]:
+        """Yield the torn returns of cups that also bought a trader's goods, if the verdict names their register."""
+        listed = " ".join(journal_caveats(journal)).partition("interrupted deposit return at ")[2]
+        names = listed.partition(".")[0].split(", ")
+        for device in self._festival.devices:
+            if device.certificate.name in names:
+                torn = (deal for deal in self._truth.deals_at(device.name) if deal.moment is None)
+                yield from (deal for deal in torn if deal.trader and deal.deposit > deal.cents > 0)
 
     def _named_as_balance_syncs(self, journal: EventJournal) -> Iterator[Deal]:
         """Yield the lost credits that a wristband cannot tell from a balance sync, as far as Summary names them."""
@@ -268,10 +279,12 @@ class NamedTolerance(Tolerance):
         deals = self._truth.deals_of(trader)
         guessed = min(self._guessed_cents, total(self._guessed.intersection(deals)))
         hidden = Margin.of_amounts(self._hidden_in_credits(deals))
-        return super().for_trader(trader) + hidden + Excuse.GUESSED_REFUND.within(Bounds(-guessed, 0))
+        goods = sum(deal.deposit - deal.cents for deal in self.returns_with_goods.intersection(deals))
+        return super().for_trader(trader) + hidden + Excuse.GUESSED_REFUND.within(Bounds(-guessed, goods))
 
     def for_organiser(self) -> Doubted:
         guessed = {deal: Excuse.GUESSED_REFUND for deal in self._guessed if deal.cents <= self._guessed_cents}
+        guessed |= dict.fromkeys(self.returns_with_goods, Excuse.GUESSED_REFUND)
         return {**super().for_organiser(), **guessed}
 
     def excuse_for_expiry(self, guest: Guest, band: Wristband) -> Excuse | None:

@@ -62,9 +62,8 @@ def _check_silence(
     for trader, cents in lacking.traders.items():
         deals = festival.truth.deals_of(trader)
         stated = (deal for deal in _lost(festival, tolerance, deals) if (_TAKINGS, names[deal.place]) in unknown)
-        # A torn return of cups hides any goods in its order. No lost device is to blame for that.
-        torn = (deal for deal in deals if deal.moment is None and deal.deposit and deal.place not in names)
-        unstated += max(0, cents - sum(deal.size for deal in (*stated, *torn)))
+        torn = tolerance.returns_with_goods.intersection(deals)
+        unstated += max(0, cents - sum(deal.size for deal in {*stated, *torn}))
     named = sum(journal.risks[risk] for risk in _LOST_DEVICE_RISKS)
     message = f"people lack {euros(unstated)} that Summary does not call unknown, and its risks are {euros(named)}"
     festival.require(unstated <= named, Assertion.VERDICT_TRUE, message)
