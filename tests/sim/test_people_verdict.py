@@ -60,6 +60,20 @@ def test_organiser_bears_a_declined_top_up_at_a_traders_lost_till():
     assert journal.balances()[Account.DRAWERS] == 30_00
 
 
+@pytest.mark.parametrize(
+    ("story", "lost"),
+    [
+        ("top_up end_event lose write_off", ["Till A"]),
+        ("top_up end_event lose write_off find", []),
+        ("top_up end_event lose write_off find partition top_up lose", ["Till A"]),
+        ("top_up end_event lose revoke find", ["Till A"]),
+    ],
+    ids=["missing", "found", "lost again", "revoked"],
+)
+def test_till_that_closed_before_it_went_missing_is_lost_until_it_starts_again(story, lost):
+    assert [device.name for device, _ in close(f"{story} hurried").lost_devices] == lost
+
+
 @pytest.mark.parametrize("manager", [" hurried", ""], ids=["hurried", "informed"])
 def test_verdict_says_that_a_torn_return_may_hide_a_traders_goods(manager):
     assert list(journal_caveats(close(TORN_RETURN_WITH_BEER + manager))) == [
