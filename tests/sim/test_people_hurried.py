@@ -94,6 +94,9 @@ STORIES = {
     "credited_top_up_is_charged_to_its_trader_once": "top_up partition@B top_up@B lose@B revoke credit_top_ups buy=5",
     "trader_loses_a_till_with_top_ups": "top_up partition@B top_up@B=50 buy@B lose@B check_balance commission:10",
     "trader_is_not_charged_for_a_replacement": "top_up@B=30 partition lose_wristband ask_at_till lose buy",
+    "void_after_a_move_cancels_the_sale_at_its_own_bar": (
+        "partition@B place_register@B top_up=300 buy@B lose_wristband connect@B ask_at_till void_sale@B"
+    ),
     "trader_forges_a_sale": "top_up=50 buy@C steal@C forge=30 revoke commission:10",
     # Drawers
     "torn_top_up_is_in_the_drawer_once": f"{OWN_TILL} enter_float top_up top_up=20!bc count_drawer",

@@ -150,6 +150,9 @@ class Festival:
                 if (deal.moment or deal.begun) > self._located_until:
                     deal.night = device.shown_night() or 1
                     deal.bar = self.truth.stands_at.get(device.name, device.certificate.name)
+                # Such a void cancels the sale itself, even if the register has moved since.
+                if deal.is_voided_off_chip and deal.voids:
+                    deal.voids[-1].bar = deal.bar
         self._located_until = self.venue.knowledge.now
 
     def _note_positions(self) -> None:
