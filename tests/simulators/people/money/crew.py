@@ -13,10 +13,11 @@ from mesh.payments.entries.manager_adjustment import Reason
 from reader.register.allowances import uninformed_tills
 from reader.tap.commands import NewOrder
 from tests.simulators.people.money.adjustments import repay_till, writes_of
-from tests.simulators.people.money.excuses import Excuse
+from tests.simulators.people.money.excuses import Excuse, Margin
 from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.guests import chip_for_credit
 from tests.simulators.people.money.steps import Step
+from tests.simulators.people.money.tolerance import Tolerance
 from tests.simulators.people.truth import SELLERS, Deal, Flow, Guest, Wristband, euros, total
 
 
@@ -86,12 +87,13 @@ def unspent(festival: Festival, guest: Guest) -> int:
     return sum(festival.payable(band).crew_allowance_minor for band in guest.wristbands)
 
 
-def check_allowances(festival: Festival) -> None:
+def check_allowances(festival: Festival, tolerance: Tolerance) -> None:
     for guest in festival.truth.guests:
         if guest.allowances:
             _check_payments(festival, guest)
             for current in dict.fromkeys(map(_current, guest.wristbands)):
-                _check_spent_first(festival, guest, [band for band in guest.wristbands if _current(band) is current])
+                bands = [band for band in guest.wristbands if _current(band) is current]
+                _check_spent_first(festival, tolerance, guest, bands)
         else:
             left = unspent(festival, guest)
             message = f"{guest.name} got no allowance, and the office keeps {euros(left)} as one"
@@ -130,9 +132,11 @@ def _most_unspent(guest: Guest, bands: list[Wristband]) -> int:
     return max(accumulate((deal.cents - deal.deposit for deal in reversed(_own_goods(guest, bands))), initial=0))
 
 
-def _check_spent_first(festival: Festival, guest: Guest, bands: list[Wristband]) -> None:
+def _check_spent_first(festival: Festival, tolerance: Tolerance, guest: Guest, bands: list[Wristband]) -> None:
     deals, most = _own_goods(guest, bands), _most_unspent(guest, bands)
     excused = Excuse.PAID_WITH_CUPS.up_to(_returned(guest))  # Returned cups pay for the goods of their own order.
+    # A purchase that died with its device takes nothing from the allowance.
+    excused += Margin.of_amounts(tolerance.unproven(deal for deal in deals if deal.cents < 0))
     if festival.is_hurried and any(deal.is_after_report for deal in deals):  # A reimbursement restores the allowance.
         excused += Excuse.USE_AFTER_BLOCK.up_to(guest.promised_by_blocks(festival.venue.layout.copy_cap))
     left = sum(festival.payable(band).crew_allowance_minor for band in bands)

@@ -187,7 +187,7 @@ def play(festival: Festival, history: History) -> Outcome:
         tolerance = NamedTolerance(festival, books) if history.is_hurried else Tolerance(festival, books)
         lacking = checks.check_books(festival, tolerance, statements)
         verdict.check_verdict(festival, tolerance, books, lacking)
-        crew.check_allowances(festival)
+        crew.check_allowances(festival, tolerance)
         frauds.check_rewards(festival, tolerance)
         journal.check_journal(festival, tolerance, books, statements)
         sales.check_sales(festival, tolerance, books)
