@@ -88,6 +88,9 @@ STORIES = {
     "torn_replacement_is_no_part_of_a_longer_gap": f"{ISSUED_AFRESH} buy@B=2 buy@B=2 lose@B buy@C=2 commission:10",
     # Clones
     "clone_is_named_and_not_reimbursed": CLONED,
+    "unsynced_top_ups_hide_a_second_copy": (
+        "top_up=50 partition@B copy top_up top_up top_up copy spree@B ceiling:1000000"
+    ),
     "clone_is_reimbursed_if_ticked": f"{CLONED} tick_reimbursement",
     "clones_cash_payout_is_never_reimbursed": "top_up=30 copy partition thief.pay_out buy@B=2 tick_reimbursement",
     "own_purchase_arrives_after_a_reimbursement": "top_up copy partition buy=5 thief.buy@B ask_at_office ask_at_till@B",

@@ -284,6 +284,9 @@ class Guest:
         for deal in (deal for deal in deals if not deal.is_cancelled):
             unknown = [one for one in others if one.begun < deal.begun and one.moment not in deal.knew]
             at_stake = sum(one.risk for one in unknown if not {one.flow, deal.flow} <= by_office)
+            if any(map(deal.follows, unknown)):  # Its missing writes hide that this chip lacks the known debits.
+                known = (one for one in others if one.wristband is deal.wristband and one.moment in deal.knew)
+                at_stake += sum(one.risk for one in known if one.states and not deal.follows(one))
             is_copied = deal.wristband is not None and deal.wristband.is_copied
             cents += deal.risk if at_stake and is_copied else min(deal.risk, at_stake)
         return cents
