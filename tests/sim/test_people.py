@@ -201,6 +201,7 @@ EPISODES = {
     ),
     "wrong_return_is_corrected": f"{ENDED} sign export misstate_transfer",
     "wrong_cancellation_is_corrected_too_late": f"{ENDED} sign export misstate_transfer#1 sign export",
+    "restored_balance_of_a_lost_wristband_is_paid": "top_up report_loss end_event expire",
     "restored_office_pays_nothing_again": f"{ENDED} restore_laptop",
 }
 COVERING = (

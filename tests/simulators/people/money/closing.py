@@ -158,10 +158,12 @@ def _follow_up_claims(festival: Festival) -> None:
             _claim_previous_numbers(festival, held.wristband)
             payouts.dismiss_claims(festival, held.wristband)
     for held in plan_run(festival.office, festival.claims).held:
-        if ClaimHold.LOST_WRISTBAND in held.reasons:
-            payouts.reject_claims(festival, held.wristband)
         if ClaimHold.EXPIRED in held.reasons:
             festival.adjust("adjust restore", partial(plan_restoration, wristband=wristband_number(held.wristband)))
+    # Only once there is a balance does the office ask whether the claim for a lost wristband is its owner's.
+    for held in plan_run(festival.office, festival.claims).held:
+        if ClaimHold.LOST_WRISTBAND in held.reasons:
+            payouts.reject_claims(festival, held.wristband)
 
 
 def _claim(festival: Festival, person: Person, band: Wristband) -> None:
