@@ -101,6 +101,7 @@ STORIES = {
     "void_after_a_move_cancels_the_sale_at_its_own_bar": (
         "partition@B place_register@B top_up=300 buy@B lose_wristband connect@B ask_at_till void_sale@B"
     ),
+    "lost_load_that_was_spent_at_once_is_a_named_guess": f"{TICKET} partition@B load@B buy@B=30 lose@B check_balance",
     "trader_forges_a_sale": "top_up=50 buy@C steal@C forge=30 revoke commission:10",
     # Drawers
     "torn_top_up_is_in_the_drawer_once": f"{OWN_TILL} enter_float top_up top_up=20!bc count_drawer",

@@ -10,13 +10,11 @@ from collections.abc import Iterable
 from gateway.settlement.journal.accounts import Account, parent_of
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.reports.summary import closing_summary
-from mesh.office.closing.open_items import Risk
-from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.views.night.assemble import night_report
 from tests.simulators.people.money import crew
 from tests.simulators.people.money.excuses import Margin
 from tests.simulators.people.money.festival import Assertion, Festival
-from tests.simulators.people.money.tolerance import Tolerance, named_risk
+from tests.simulators.people.money.tolerance import Tolerance
 from tests.simulators.people.truth import Deal, Flow, Truth, euros, total
 
 
@@ -34,7 +32,7 @@ def check_sales(festival: Festival, tolerance: Tolerance, journal: EventJournal)
         return sum(minor for name, minor in journal.balances().items() if parent_of(name) in accounts)
 
     takings = ledger.reports.takings().total()
-    expect("the sales", takings.turnover_minor, _price(sales) - _named_as_payouts(festival, tolerance, journal))
+    expect("the sales", takings.turnover_minor, _price(sales) - tolerance.named_as_payouts(truth.deals()))
     expect("the credits", takings.credits_minor, total(credited))
 
     # Whatever is in doubt, every report must make the same of it.
@@ -52,23 +50,6 @@ def check_sales(festival: Festival, tolerance: Tolerance, journal: EventJournal)
     given = total(deal for deal in credited if not deal.trader)
     unspent = sum(crew.unspent(festival, guest) for guest in truth.guests)
     expect("the journal's credits", balance(Account.CREDITS, Account.ALLOWANCES), given - unspent)
-
-
-def _named_as_payouts(festival: Festival, tolerance: Tolerance, journal: EventJournal) -> int:
-    """Return the lost sales that the closing posted as cash payouts, as far as Summary names that guess.
-
-    A wristband shows only that a till emptied it. The takings must then lack exactly that amount.
-    """
-    cents = 0
-    adjustments = [signed.body for signed in festival.venue.office.cards.adjustments(Reason.MISSING_TAPS)]
-    for guest, band in festival.wristbands():
-        taps = (deal for deal in guest.of(Flow.GOODS, Flow.MONEY) if deal.wristband is band and deal.cents < 0)
-        lost = tolerance.without_receipt(taps)
-        paid_out = -total(deal for deal in lost if deal.flow is Flow.MONEY)
-        sold = -total(deal for deal in lost if deal.flow is Flow.GOODS)
-        posted = sum(max(0, -body.top_ups_minor) for body in adjustments if body.card == festival.counters.cards[band])
-        cents += max(0, min(posted - paid_out, sold, named_risk(festival, journal, band, Risk.GUESSED)))
-    return cents
 
 
 def _credits(truth: Truth) -> set[Deal]:

@@ -9,6 +9,7 @@ from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.text import journal_caveats
 from mesh.office.closing.cases import unreimbursed_after_blocks
 from mesh.office.closing.open_items import Risk
+from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
@@ -24,6 +25,7 @@ class Tolerance:
 
     def __init__(self, festival: Festival, journal: EventJournal) -> None:
         self._festival = festival
+        self._journal = journal
         self._cap = festival.venue.layout.copy_cap
         self._truth = festival.truth
         self._office = festival.venue.office.name
@@ -73,6 +75,23 @@ class Tolerance:
         has_lost_till = any(device.is_till for device in self._festival.missing)
         has_cups = self._festival.office.views.catalogue.current() is not None
         return has_lost_till or lost != [void] or (has_cups and void.amount % CUP_DEPOSIT == 0)
+
+    def named_as_payouts(self, deals: Iterable[Deal]) -> int:
+        """Return the lost sales that the closing posted as cash payouts, as far as Summary names that guess.
+
+        A wristband shows only that a till emptied it.
+        """
+        festival = self._festival
+        adjustments = [signed.body for signed in festival.venue.office.cards.adjustments(Reason.MISSING_TAPS)]
+        debits = self.without_receipt(deal for deal in deals if deal.cents < 0)
+        cents = 0
+        for _, band in festival.wristbands():
+            paid_out = -total(deal for deal in debits if deal.wristband is band and deal.flow is Flow.MONEY)
+            sold = -total(deal for deal in debits if deal.wristband is band and deal.flow is Flow.GOODS)
+            card = festival.counters.cards[band]
+            posted = sum(max(0, -body.top_ups_minor) for body in adjustments if body.card == card)
+            cents += max(0, min(posted - paid_out, sold, named_risk(festival, self._journal, band, Risk.GUESSED)))
+        return cents
 
     def without_receipt(self, deals: Iterable[Deal]) -> list[Deal]:
         """Return the taps of which the books may not know what they were for."""
@@ -279,6 +298,9 @@ class NamedTolerance(Tolerance):
         deals = self._truth.deals_of(trader)
         guessed = min(self._guessed_cents, total(self._guessed.intersection(deals)))
         hidden = Margin.of_amounts(self._hidden_in_credits(deals))
+        # A sale that counts as a payout explains the empty drawer, so the trader is charged for a cashless credit.
+        cashless = min(self._taken_for_top_ups(deals).high, self.named_as_payouts(deals))
+        hidden += Excuse.CASHLESS_CREDIT.up_to(cashless)
         goods = sum(deal.deposit - deal.cents for deal in self.returns_with_goods.intersection(deals))
         return super().for_trader(trader) + hidden + Excuse.GUESSED_REFUND.within(Bounds(-guessed, goods))
 
