@@ -76,6 +76,7 @@ class GapDrafter:
                 is_estimate=is_credit_unknown or gap.is_estimate,
                 is_split_guessed=split.is_guess,
                 suspects=self._writers.find_suspects(gap),
+                missing_parent=gap.record.parent if gap.writes > 1 else b"",
             )
 
     def _may_be_cashless(self, gap: HistoryGap) -> bool:

@@ -54,6 +54,8 @@ class UnpostedTaps:
     """The serials of the devices whose keys could have forged these taps, if they were stolen."""
     balance_sync_minor: int = 0
     """A credit that the draft leaves out, because it looks like a balance sync."""
+    missing_parent: bytes = b""
+    """For a gap of several writes, its last record's `parent`, which identifies the write before."""
 
     @property
     def nights(self) -> range:
