@@ -30,7 +30,19 @@ class Tolerance:
         self._truth = festival.truth
         self._office = festival.venue.office.name
         self._like_balance_syncs = set(self._named_as_balance_syncs(journal))
+        self.charged_after_cancelling = set(self._named_as_cancelled(journal))
         self.returns_with_goods = set(self._named_returns_with_goods(journal))
+
+    def _named_as_cancelled(self, journal: EventJournal) -> Iterator[Deal]:
+        """Yield the cancelled debits that are posted with a lost device's next tap, as far as Summary names them."""
+        for guest, band in self._festival.wristbands():
+            named = named_risk(self._festival, journal, band, Risk.CANCELLED_TAPS)
+            taps = (deal for deal in guest.deals if deal.wristband is band)
+            lost = (deal for deal in taps if not self._truth.is_trusted(deal, self._office))
+            for deal in filter(None, (tap.previous for tap in lost)):
+                if deal.is_cancelled and 0 < -deal.amount <= named:
+                    named += deal.amount
+                    yield deal
 
     def _named_returns_with_goods(self, journal: EventJournal) -> Iterator[Deal]:
         """Yield the torn returns of cups that also bought a trader's goods, if the verdict names their register."""
@@ -59,6 +71,7 @@ class Tolerance:
         return {
             **dict.fromkeys(self._festival.unprovable(deals), Excuse.UNPROVEN_TAP),
             **{deal: Excuse.UNPROVEN_TAP for deal in deals if deal in self._like_balance_syncs},
+            **{deal: Excuse.UNPROVEN_TAP for deal in deals if deal in self.charged_after_cancelling},
             **{deal: Excuse.HIDDEN_VOID for deal in deals if deal in refunds},
         }
 
@@ -143,13 +156,19 @@ class Tolerance:
         deals = self._truth.deals_of(trader)
         mixed_up = Excuse.UNKNOWN_SELLER.either_way(self._mixed_up(trader))
         unitemised = Excuse.UNKNOWN_DEPOSIT.within(self._unitemised(deals))
+        mixed_up += Excuse.UNKNOWN_SELLER.within(Bounds(-self._cancelled_before(deals), 0))
         return Margin.of_amounts(self.unproven(deals)) + mixed_up + unitemised
+
+    def _cancelled_before(self, deals: list[Deal]) -> int:
+        """Return the cancelled debits that count as part of these taps."""
+        cancelled = self.charged_after_cancelling.intersection(deal.previous for deal in deals)
+        return -sum(deal.amount for deal in cancelled)
 
     def for_commission(self, trader: str) -> Margin:
         """Without a receipt, a sale may also be taken for a cash payout, or a void for a top-up, and conversely."""
         deals = self._truth.deals_of(trader)
         doubted = {*self.unproven(deals), *self.without_receipt(deals)}
-        sales = sum(deal.size for deal in doubted) + self._mixed_up(trader)
+        sales = sum(deal.size for deal in doubted) + self._mixed_up(trader) + self._cancelled_before(deals)
         return Excuse.COMMISSION_IN_DOUBT.either_way(sales * self._festival.venue.layout.commission // 100)
 
     def for_organiser(self) -> Doubted:
@@ -211,7 +230,7 @@ class NamedTolerance(Tolerance):
         self._lost = {deal for deal in real if not self._counts(deal)}
         self._unproven = {
             **dict.fromkeys(filter(self._could_be_forged, self._lost), Excuse.UNPROVEN_TAP),
-            **super().unproven(self._lost),
+            **super().unproven([*self._lost, *self.charged_after_cancelling]),
             **dict.fromkeys(self._refunds_in_doubt(), Excuse.HIDDEN_VOID),
         }
         rejected = self._seem_entered_again()

@@ -20,7 +20,7 @@ from tests.simulators.people.money.tolerance import Tolerance
 from tests.simulators.people.truth import Deal, Flow, Guest, euros, margin
 
 _TOP_UPS, _REFUNDS, _TAKINGS = "guests' top-ups", "guests' refunds", "traders' takings"
-_LOST_DEVICE_RISKS: Final = (Risk.SURPLUS, Risk.REJECTED, Risk.GUESSED, Risk.BALANCE_SYNCS)
+_LOST_DEVICE_RISKS: Final = (Risk.SURPLUS, Risk.REJECTED, Risk.GUESSED, Risk.BALANCE_SYNCS, Risk.CANCELLED_TAPS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,7 @@ def _check_surplus(festival: Festival, tolerance: Tolerance, journal: EventJourn
     truth = festival.truth
     lost = _lost(festival, tolerance, truth.deals())
     top_ups = {deal for deal in lost if deal.flow is Flow.MONEY and deal.cents == deal.amount > 0 and not deal.trader}
-    others = [deal for deal in lost if deal not in top_ups]
+    others = {*lost, *tolerance.charged_after_cancelling} - top_ups
     owed = 0
     for guest, cents in lacking.guests.items():
         through_others = -margin(deal for deal in others if deal in guest.deals).low
