@@ -58,3 +58,13 @@ def unlisted_minor(published: TicketCredit, listed: ListedCredit) -> int:
     """
     listed_minor = listed.paid_minor + listed.unpaid_minor + listed.cancelled_minor
     return max(0, published.imported_minor - listed_minor)
+
+
+def kept_cancelled_minor(published: TicketCredit, listed: ListedCredit) -> int:
+    """Return the cancelled credit that pending rows keep. The list does not say which rows were once paid.
+
+    A ticket has 10.00. Its row is cancelled, and a new row of 50.00 is pending, so the ticket keeps the 10.00.
+    """
+    kept_minor = min(published.amount_minor, listed.paid_minor + listed.unpaid_minor)
+    uncancelled_minor = max(listed.paid_minor, published.imported_minor - listed.cancelled_minor)
+    return max(0, kept_minor - uncancelled_minor)

@@ -21,7 +21,7 @@ from mesh.limits import TICKET_LIST_ROWS_MAX
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import event_config
 from mesh.office.spreadsheets.grid import quoted
-from mesh.office.tickets.credit_change import decide_credit, unlisted_minor
+from mesh.office.tickets.credit_change import decide_credit, kept_cancelled_minor, unlisted_minor
 from mesh.office.tickets.evidence import record_evidence
 from mesh.office.tickets.identity import identify_tickets, refuse_untraced_splits
 from mesh.office.tickets.listed_credit import ListedCredit, sum_credit
@@ -77,6 +77,8 @@ class ImportPlan:
     """The credit that this list takes away before it was loaded."""
     absent: Tally = field(default_factory=Tally)
     """The credit that stays although this list lacks it."""
+    kept_cancelled: Tally = field(default_factory=Tally)
+    """The cancelled credit that stays because its ticket also has pending rows."""
     cancelled: dict[bytes, int] = field(default_factory=dict)
     """The loaded credit that this list cancels, by ticket."""
 
@@ -164,6 +166,8 @@ def plan_import(
 
     if any(views.tickets.ticket_of(code) == ticket for ticket, code in plan.codes.items()):
         notes.append(Caution("Warning: this list brings back codes that were replaced. Is this the newest export?"))
+    if plan.kept_cancelled.tickets:
+        notes.append(_explain_kept_cancelled(config.currency.format(plan.kept_cancelled.amount_minor)))
     above_cap = [credit for credit in listed.values() if credit.paid_minor > config.caps.top_up_minor]
     if above_cap:
         cap = config.currency.format(config.caps.top_up_minor)
@@ -218,6 +222,13 @@ def _explain_dropped(products: Sequence[str], *, withdraw_absent: bool) -> str:
     return Caution(f"Warning: {names} no longer counts as credit. That part of the withdrawal needs no refund.")
 
 
+def _explain_kept_cancelled(amount: str) -> str:
+    return Caution(
+        f"Warning: guests keep {amount} of cancelled credit, because their tickets also have unpaid credit. "
+        "Do not refund it until that is paid or cancelled, and you have imported the list again."
+    )
+
+
 def _explain_unmatched(knows_orders: bool, *, withdraw_absent: bool) -> str:
     """A new ticket could be an absent one with another code, whose credit would then load twice."""
     if not (knows_orders or withdraw_absent):
@@ -244,6 +255,7 @@ class _Comparison:
         change = decide_credit(credit, listed, has_statuses=has_statuses, withdraw_absent=self.withdraw_absent)
         self.plan.paid.add(listed.paid_minor)
         self.plan.absent.add(change.kept_absent_minor)
+        self.plan.kept_cancelled.add(kept_cancelled_minor(credit, listed))
         if change.after_minor > credit.amount_minor:
             self._raise_credit(credit, change.after_minor)
         elif change.after_minor < credit.amount_minor:

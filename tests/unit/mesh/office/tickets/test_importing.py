@@ -93,6 +93,22 @@ def test_paid_credit_stays_while_an_addition_makes_its_order_pending():
     assert not shop.read(export(order("ANNAS", "50.00", "15.00", status="pending"))).has_changes
 
 
+@pytest.mark.parametrize(
+    ("credits_", "status", "kept_minor"),
+    [
+        ([("20.00", "canceled"), "10.00", "50.00"], "pending", 2000),
+        ([("20.00", "canceled"), "10.00", "5.00"], "pending", 500),
+        ([("20.00", "canceled"), "10.00"], "pending", 0),
+        ([("20.00", "canceled"), "10.00", "50.00"], "paid", 0),
+        (["20.00", "10.00", "50.00"], "pending", 0),
+    ],
+)
+def test_import_warns_of_cancelled_credit_that_an_unpaid_addition_keeps(credits_, status, kept_minor):
+    plan = Shop().read(export(order("ANNAS", "50.00"), order("BERTS", *credits_, status=status)))
+    warnings = [note.partition(" of cancelled")[0] for note in plan.notes if "Do not refund" in note]
+    assert warnings == [f"Warning: guests keep EUR {kept_minor / 100:.2f}"] * bool(kept_minor)
+
+
 def test_plain_list_lowers_an_amount_that_it_states():
     shop = Shop()
     plan = shop.read(f"code;credit\n{code_of('ANNAS')};0\n".encode())
