@@ -91,14 +91,16 @@ class TapSearch:
         # A manager's credits for lost top-ups explain the gaps' top-ups, oldest first, until they are used up.
         credited_minor = _credited_top_ups_minor(account)
         gaps = search_history(cards, card, self._witnesses(card))
-        for gap, balance_sync_minor in _drop_aborts_and_balance_syncs(gaps, _chip_shortfall_minor(account)):
+        shortfall_minor = _chip_shortfall_minor(account)
+        for gap, balance_sync_minor in _drop_aborts_and_balance_syncs(gaps, shortfall_minor):
             if gap.is_untrusted:
                 continue  # It has an entry, from which it is drafted below.
             is_revised = with_posted and gap.record.hash in posted
             if gap.is_filled and not is_revised:
                 continue
             first, *others = self._drafter.draft_gap(gap, credited_minor)
-            for found in (replace(first, balance_sync_minor=balance_sync_minor), *others):
+            may_be_payout = first.draft.sales_minor > 0 and _empties_account_at_till(gap, shortfall_minor)
+            for found in (replace(first, balance_sync_minor=balance_sync_minor, may_be_payout=may_be_payout), *others):
                 credited_minor -= max(0, found.draft.top_ups_minor)
                 yield replace(found, draft=superseding(account, found.draft))
         for txn in self._in_suspense(account):
@@ -268,6 +270,12 @@ def _may_sync_balance(gap: HistoryGap, shortfall_minor: int) -> bool:
     """Return True if a till credited exactly what the chip lacked of its account."""
     is_at_till = any(Role.TILL in writer.roles for writer in gap.witness.writers)
     return is_at_till and shortfall_minor > 0 and gap.amounts.credited_minor == shortfall_minor
+
+
+def _empties_account_at_till(gap: HistoryGap, shortfall_minor: int) -> bool:
+    """Return True if a till left exactly what the chip shows beyond its account, as a payout does."""
+    is_at_till = any(Role.TILL in writer.roles for writer in gap.witness.writers)
+    return is_at_till and shortfall_minor < 0 and gap.record.balance == -shortfall_minor
 
 
 def _without_credit(gap: HistoryGap) -> HistoryGap:

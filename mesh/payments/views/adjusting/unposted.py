@@ -54,6 +54,8 @@ class UnpostedTaps:
     """The serials of the devices whose keys could have forged these taps, if they were stolen."""
     balance_sync_minor: int = 0
     """A credit that the draft leaves out, because it looks like a balance sync."""
+    may_be_payout: bool = False
+    """True if the draft has sales that may be the payout of an account which had less than its chip."""
     missing_parent: bytes = b""
     """For a gap of several writes, its last record's `parent`, which identifies the write before."""
 
@@ -67,7 +69,7 @@ class UnpostedTaps:
     @property
     def is_party_guessed(self) -> bool:
         """True if the amounts may belong to another device or seller."""
-        return self.doubt is Doubt.UNKNOWN_WRITER or self.is_split_guessed
+        return self.doubt is Doubt.UNKNOWN_WRITER or self.is_split_guessed or self.may_be_payout
 
     def rejected_minor(self, posted: ManagerAdjustment) -> int:
         """Return what an adjustment leaves out of these taps, which somebody lacks if they were real."""
