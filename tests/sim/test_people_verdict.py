@@ -44,6 +44,11 @@ STORIES = {
         {},
         0,
     ),
+    "lost_payout_of_a_charged_replacement_looks_like_a_sale": (
+        "top_up=50 partition buy@C=20 lose_wristband ask_at_till connect_all partition pay_out lose check_balance",
+        {"guessed": 30},
+        0,
+    ),
     "lost_sale_looks_like_a_payout": ("top_up=50 buy=40 partition buy lose buy", {"guessed": 10}, 0),
 }
 

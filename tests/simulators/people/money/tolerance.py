@@ -92,7 +92,7 @@ class Tolerance:
     def named_as_payouts(self, deals: Iterable[Deal]) -> int:
         """Return the lost sales that the closing posted as cash payouts, as far as Summary names that guess.
 
-        A wristband shows only that a till emptied it.
+        A wristband shows only that a till emptied its account. Payouts that were posted as sales count negatively.
         """
         festival = self._festival
         adjustments = [signed.body for signed in festival.venue.office.cards.adjustments(Reason.MISSING_TAPS)]
@@ -101,9 +101,12 @@ class Tolerance:
         for _, band in festival.wristbands():
             paid_out = -total(deal for deal in debits if deal.wristband is band and deal.flow is Flow.MONEY)
             sold = -total(deal for deal in debits if deal.wristband is band and deal.flow is Flow.GOODS)
-            card = festival.counters.cards[band]
-            posted = sum(max(0, -body.top_ups_minor) for body in adjustments if body.card == card)
-            cents += max(0, min(posted - paid_out, sold, named_risk(festival, self._journal, band, Risk.GUESSED)))
+            posted = [body for body in adjustments if body.card == festival.counters.cards[band]]
+            extra_payouts = sum(max(0, -body.top_ups_minor) for body in posted) - paid_out
+            extra_sales = sum(max(0, body.sales_minor) for body in posted) - sold
+            named = named_risk(festival, self._journal, band, Risk.GUESSED)
+            cents += max(0, min(extra_payouts, sold, named))
+            cents -= max(0, min(extra_sales, -extra_payouts, named))
         return cents
 
     def without_receipt(self, deals: Iterable[Deal]) -> list[Deal]:
@@ -318,7 +321,7 @@ class NamedTolerance(Tolerance):
         guessed = min(self._guessed_cents, total(self._guessed.intersection(deals)))
         hidden = Margin.of_amounts(self._hidden_in_credits(deals))
         # A sale that counts as a payout explains the empty drawer, so the trader is charged for a cashless credit.
-        cashless = min(self._taken_for_top_ups(deals).high, self.named_as_payouts(deals))
+        cashless = min(self._taken_for_top_ups(deals).high, max(0, self.named_as_payouts(deals)))
         hidden += Excuse.CASHLESS_CREDIT.up_to(cashless)
         goods = sum(deal.deposit - deal.cents for deal in self.returns_with_goods.intersection(deals))
         return super().for_trader(trader) + hidden + Excuse.GUESSED_REFUND.within(Bounds(-guessed, goods))
