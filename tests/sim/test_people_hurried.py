@@ -46,6 +46,7 @@ STORIES = {
     "torn_top_up_is_accepted": "top_up top_up=30!bc",
     "torn_top_up_is_paid_once": "top_up pay_once=30",
     "torn_first_top_up_is_paid_once": "partition pay_once",
+    "volunteers_rejected_payout_is_paid_again": "top_up give_allowance pay_out@B check_balance steal@B#2",
     "lost_sale_takes_nothing_from_an_allowance": "give_allowance partition buy lose",
     "cancelled_sale_is_no_part_of_a_gap": "top_up=30 buy@C!ac partition top_up=5 lose check_balance@B",
     "torn_top_up_that_looks_repeated_is_named": "top_up top_up=30!bc top_up@B=30",

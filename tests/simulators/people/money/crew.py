@@ -90,7 +90,7 @@ def unspent(festival: Festival, guest: Guest) -> int:
 def check_allowances(festival: Festival, tolerance: Tolerance) -> None:
     for guest in festival.truth.guests:
         if guest.allowances:
-            _check_payments(festival, guest)
+            _check_payments(festival, tolerance, guest)
             for current in dict.fromkeys(map(_current, guest.wristbands)):
                 bands = [band for band in guest.wristbands if _current(band) is current]
                 _check_spent_first(festival, tolerance, guest, bands)
@@ -105,7 +105,7 @@ def _current(band: Wristband) -> Wristband:
     return band if band.replaced_by is None else _current(band.replaced_by)
 
 
-def _check_payments(festival: Festival, guest: Guest) -> None:
+def _check_payments(festival: Festival, tolerance: Tolerance, guest: Guest) -> None:
     """A guest takes home no more money than they brought, counting a cup as its deposit."""
     own = [deal for deal in guest.deals if deal.by_owner]
     payments = guest.of(Flow.MONEY, Flow.BANK, Flow.BY_HAND)
@@ -116,7 +116,10 @@ def _check_payments(festival: Festival, guest: Guest) -> None:
         if any(earlier.begun < deal.begun and earlier.moment not in deal.knew for earlier in guest.deals):
             excused += max(0, -deal.deposit)
     message = f"{guest.name} has turned {euros(gained)} of an allowance into money"
-    festival.require_at_most(gained, Excuse.UNFORESEEABLE.up_to(excused), Assertion.ALLOWANCE_KEPT, guest.name, message)
+    # A lost or stolen till's payout of own money is paid again.
+    repaid = Margin.of_amounts(tolerance.unproven(deal for deal in payments if deal.cents < 0))
+    doubt = Excuse.UNFORESEEABLE.up_to(excused) + repaid
+    festival.require_at_most(gained, doubt, Assertion.ALLOWANCE_KEPT, guest.name, message)
 
 
 def _returned(guest: Guest) -> int:
