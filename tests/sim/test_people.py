@@ -191,6 +191,7 @@ EPISODES = {
     "lost_load_is_spent_in_one_sale": f"{TICKET} partition load buy=30 lose check_balance@B commission:10",
     "interrupted_load_is_no_traders_cash": f"{TICKET} top_up load!bc",
     "till_that_was_found_blocks_no_refund": f"{TICKET} lose write_off find",
+    "till_that_missed_two_nights_is_not_written_off": "top_up pay_out@B lose@B next_night next_night find",
     "gate_rests_for_a_night": f"{TICKET} rest next_night end_event",
     # The bank
     "office_that_is_cut_off_writes_no_file": f"{ENDED} toggle_desk sign sign@B export@B export",

@@ -261,8 +261,21 @@ def end_event(festival: Festival, step: Step) -> None:
     if office.views.closes.last_night() is None:
         complete(sign_end_of_event(office))
     festival.venue.sync()
+    _close_awaited_readers(festival)
     for night in measure_nights(festival.office, find_nights(office.views)):
         if awaited := [one.part.device for one in awaited_devices([night])]:
             festival.story.append(f"Office writes off night {night.night.number} for {[one.name for one in awaited]}")
             complete(sign_off(office, awaited, SignOffType.WRITTEN_OFF, night.night.number))
     festival.venue.sync()
+
+
+def _close_awaited_readers(festival: Festival) -> None:
+    """A reader that missed whole nights has closed only its own. Nobody writes off one that is connected."""
+    nights = measure_nights(festival.office, find_nights(festival.office.views))
+    awaited = {progress.part.device.serial for progress in awaited_devices(nights)}
+    for station in festival.venue.readers:
+        if station.certificate.serial in awaited and station.zone == festival.venue.office.zone:
+            festival.story.append(f"{station.name} catches up, and closes")
+            station.follow()
+            station.close_night()
+            festival.venue.sync()
