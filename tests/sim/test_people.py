@@ -203,6 +203,9 @@ EPISODES = {
     "wrong_return_is_corrected": f"{ENDED} sign export misstate_transfer",
     "wrong_cancellation_is_corrected_too_late": f"{ENDED} sign export misstate_transfer#1 sign export",
     "restored_balance_of_a_lost_wristband_is_paid": "top_up report_loss end_event expire",
+    "revoked_managers_run_was_released_in_part": (
+        f"{ENDED} partition@C Bob.buy@C sign connect_all export revoke_manager"
+    ),
     "restored_office_pays_nothing_again": f"{ENDED} restore_laptop",
 }
 COVERING = (

@@ -341,7 +341,9 @@ def reconcile(festival: Festival, desk: Desk) -> None:
         confirm_run(desk, name)
         if unpaid := {one.id.hex() for one in unreversed if one.was_released} - paid:
             record_returns(desk, sorted(unpaid))
-        if any(not one.was_released for one in unreversed):
+        # Confirming a revoked manager's run has cancelled what its release left out.
+        remaining = select_run(find_runs(desk.station.views), name).payouts
+        if any(not (payout.was_released or payout.is_reversed) for payout in remaining):
             cancel_run(desk, name)
 
 
