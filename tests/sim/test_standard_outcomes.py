@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.office.closing_state import ClosingState
 from gateway.office.closing_steps import closing_steps
 from gateway.office.payout_steps import Status
 from gateway.office.text.cases import history_lines
@@ -151,7 +152,7 @@ def test_a_payout_that_a_dead_till_reserved_is_not_paid_again_by_default():
 
 
 def read_steps(venue, office):
-    return closing_steps(venue, office, night_report(office, 0), lambda: read_journal(office))
+    return closing_steps(ClosingState(venue, office, night_report(office, 0), lambda: read_journal(office)))
 
 
 def test_settling_is_not_done_while_a_reserved_payout_awaits_an_answer(tmp_path):
