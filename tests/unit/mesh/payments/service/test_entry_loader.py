@@ -247,9 +247,12 @@ async def test_tap_pauses_a_load(receiver, mock_clock):
     assert (during_tap, device.entries_held) == (2, 4)
 
 
-@pytest.mark.parametrize(
-    "fixture", [ONDISK / "001_first_venue", *sorted(ONDISK.glob("events/*.tar.gz"))], ids=lambda path: path.name
-)
+WITHOUT_STORES = ("-issued.tar.gz", "-inferred.tar.gz")
+"""These have only archives and statements."""
+STORED_EVENTS = sorted(path for path in ONDISK.glob("events/*.tar.gz") if not path.name.endswith(WITHOUT_STORES))
+
+
+@pytest.mark.parametrize("fixture", [ONDISK / "001_first_venue", *STORED_EVENTS], ids=lambda path: path.name)
 def test_files_of_released_versions_are_read_whole(tmp_path, fixture):
     if fixture.is_dir():
         shutil.copytree(fixture, tmp_path / "old")
