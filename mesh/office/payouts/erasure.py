@@ -6,6 +6,7 @@ longer asks to pay it, and the balance can expire. So an erasure always names th
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -17,7 +18,7 @@ from mesh.office.payouts.guest_page import GuestPageError, page_errors
 from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.runs import PayoutRefused, short_id
 from mesh.office.payouts.selection import StoredClaim, by_wristband
-from mesh.office.payouts.unpaid import find_unpaid
+from mesh.office.payouts.unpaid import find_undecided, find_unpaid
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.device_views import DeviceViews
@@ -79,7 +80,8 @@ def _plan_erasure(
     views = holdings.views
     groups = by_wristband(stored)
     wristbands = _select_wristbands(views, groups, request)
-    all_unpaid = find_unpaid(holdings, stored)
+    all_unpaid = Counter(find_unpaid(holdings, stored))
+    all_unpaid.update(find_undecided(holdings, stored))
     unpaid = {wristband: all_unpaid[wristband] for wristband in wristbands if wristband in all_unpaid}
     kept: dict[bytes, int] = {}
     if request.keep_unpaid:
