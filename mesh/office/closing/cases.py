@@ -16,7 +16,7 @@ costs the venue 30.00, and may cost 50.00 more.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final
 
@@ -27,7 +27,7 @@ from mesh.office.cases import case_entries
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
 from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
@@ -125,10 +125,7 @@ class _CaseDrafter:
         if question.use is not None:
             detail = self._describe_block(question.use)
         elif question.case is not None:
-            branches = (
-                _describe_use(branch).format(amount=money(branch.spent_minor), device=branch.taps[0].device)
-                for branch in question.case.branches
-            )
+            branches = (_describe_use(branch, money) for branch in question.case.branches)
             detail = with_full_stop(join("; ", branches))
         is_dispute = question.topic is Topic.CLONE and question.case is not None and not question.case.conflict.is_clone
         return Outcome(
@@ -188,8 +185,21 @@ class _CaseDrafter:
         return Kind.MANAGER_ADJUSTMENT, replace(body, wristband_minor=amount_minor).encode()
 
 
-def _describe_use(branch: Branch) -> Message:
+def _describe_use(branch: Branch, money: Callable[[int], str]) -> Message:
+    amount_minor = branch.spent_minor
+    credited_minor = sum(max(0, tap.transaction.delta_minor) for tap in branch.taps)
     if branch.is_reissue:
-        return _("{amount} moved at {device}")
-    has_payout = any(tap.transaction.operation == Operation.PAYOUT for tap in branch.taps)
-    return _("{amount} used, with a cash payout, at {device}") if has_payout else _("{amount} spent at {device}")
+        text = _("{amount} moved at {device}")
+    elif any(tap.transaction.operation == Operation.PAYOUT for tap in branch.taps):
+        text = _("{amount} used, with a cash payout, at {device}")
+    elif credited_minor and _has_only_credits(branch):
+        text, amount_minor = _("{amount} credited at {device}"), credited_minor
+    else:
+        text = _("{amount} spent at {device}")
+    return text.format(amount=money(amount_minor), device=branch.taps[0].device)
+
+
+def _has_only_credits(branch: Branch) -> bool:
+    """Disregard a reissue, which spends nothing."""
+    taps = (tap.transaction for tap in branch.taps)
+    return all(tap.delta_minor >= 0 or tap.operation == MOVED_AWAY for tap in taps)

@@ -132,6 +132,8 @@ def _problem(case: DoubleSpendCase, wording: Wording, remedies: Remedies) -> Pro
         event = f"Wristband {number} was replaced, but also used at {bar}"
     elif case.is_double_reissue:
         event = f"Wristband {number} was replaced twice, at {places}"
+    elif case.conflict.late_credits and case.decision is None:
+        event = f"Wristband {number} was replaced, and has conflicting transactions at {places}"
     else:
         event = f"Wristband {number} has further disputed purchases"
     text = f"{event}: {case.risk.describe(wording.money)}."

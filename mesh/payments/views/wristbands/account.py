@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Final, NamedTuple
 
@@ -57,6 +57,8 @@ class ConflictBranches:
     totals_minor: tuple[int, ...]
     """The sum of the debits along each branch."""
     basis: Basis = Basis.TAPS
+    late_credits: frozenset[Transaction] = field(default=frozenset(), compare=False)
+    """The `facts` that may never have reached a chip (:func:`_late_credits`). They change only how a case is named."""
 
     @property
     def at_risk_minor(self) -> int:
@@ -74,7 +76,8 @@ class ConflictBranches:
 
         A finder uses the only chip. Those taps compete with a reissue, or with nothing until a manager disputes them.
         """
-        return self.basis is Basis.TAPS and len(self.facts) - len(self.reissues) > 1
+        on_chips = [first for first in self.facts if first not in self.reissues and first not in self.late_credits]
+        return self.basis is Basis.TAPS and len(on_chips) > 1
 
     def provable_part(self) -> ConflictBranches | None:
         """Return the branches that start with a valid tap, if two or more consumed the same record."""
@@ -83,7 +86,7 @@ class ConflictBranches:
             return None
         facts = tuple(self.facts[index] for index in valid)
         totals_minor = tuple(self.totals_minor[index] for index in valid)
-        return ConflictBranches(self.consumed, facts, totals_minor)
+        return replace(self, facts=facts, totals_minor=totals_minor, basis=Basis.TAPS)
 
 
 class Reimbursement(NamedTuple):
@@ -281,7 +284,22 @@ def describe_fork(
     starts: Sequence[Transaction], children: Mapping[bytes, Sequence[Transaction]], basis: Basis = Basis.TAPS
 ) -> ConflictBranches:
     totals = tuple(_branch_debits(txn, children) for txn in starts)
-    return ConflictBranches(starts[0].consumed, tuple(starts), totals, basis)
+    return ConflictBranches(starts[0].consumed, tuple(starts), totals, basis, _late_credits(starts, children))
+
+
+def _late_credits(
+    starts: Sequence[Transaction], children: Mapping[bytes, Sequence[Transaction]]
+) -> frozenset[Transaction]:
+    """Return the credits of a replaced wristband whose record no tap has read.
+
+    A register commits a torn credit once its wristband is replaced, even if the chip lacks it (spec/tap.md, "Unfinished
+    taps"). So such a credit is no evidence of a second chip.
+    """
+    history = [txn for siblings in children.values() for txn in siblings]
+    if all(txn.operation != MOVED_AWAY for txn in history):
+        return frozenset()
+    read = index_by_record_read(history)
+    return frozenset(start for start in starts if start.delta_minor > 0 and start.written not in read)
 
 
 def index_by_record_consumed(transactions: Iterable[Transaction]) -> Mapping[bytes, Sequence[Transaction]]:

@@ -1,0 +1,43 @@
+"""A till commits a torn credit once its wristband is replaced. That forks the history, but is no second chip."""
+
+import pytest
+
+from mesh.office.closing.plan import plan_closing
+from tests.simulators.people.money import closing
+from tests.simulators.people.money.scenes import after
+
+KEPT = "top_up=10 top_up=50#4!bc"
+ONE_CHIP = {
+    "finder": f"{KEPT} partition@C lose_wristband thief.buy@C=5 ask_at_till@B",
+    "own purchase": f"{KEPT} partition@C buy@C=5 lose_wristband ask_at_till@B",
+    "purchase before the replacement": f"{KEPT} partition@A buy@C=5 lose_wristband ask_at_till@B",
+    "replaced twice": f"{KEPT} partition@C buy@C=5 lose_wristband ask_at_till@B lose_wristband ask_at_till@B",
+}
+TWO_CHIPS = {
+    "not replaced": "top_up=50 copy partition@B thief.top_up@B=20 buy=10",
+    "used again": "top_up=50 copy partition@B thief.top_up@B=20 thief.buy@B=5 buy=10 lose_wristband ask_at_till",
+}
+
+
+def read(story):
+    """Return whether any wristband counts as cloned, and the closing's rows."""
+    with after(story) as event:
+        closing.gather(event)
+        cards = event.office.views.cards
+        assert any(cards.account(card).conflicts for card in cards.cards())
+        is_cloned = any(cards.account(card).is_cloned for card in cards.cards())
+        plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings())
+    return is_cloned, " ".join(f"{row.topic}: {row.detail}" for row in plan.outcomes)
+
+
+@pytest.mark.parametrize("story", ONE_CHIP.values(), ids=ONE_CHIP)
+def test_late_commit_is_no_clone(story):
+    is_cloned, rows = read(story)
+    assert not is_cloned and "Cloned" not in rows
+    assert "EUR 50.00 credited at Till A" in rows and "EUR 0.00" not in rows
+
+
+@pytest.mark.parametrize("story", TWO_CHIPS.values(), ids=TWO_CHIPS)
+def test_top_up_on_a_copy_is_a_clone(story):
+    is_cloned, rows = read(story)
+    assert is_cloned and "Cloned wristbands" in rows
