@@ -8,6 +8,7 @@ from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Operation
 from mesh.office.closing.open_items import Risk
 from mesh.office.closing.plan import plan_closing, preview_guest
+from mesh.office.payouts.planning import guest_statement
 from mesh.payments.entries.adjustment import CreditReason
 from reader.display import lines, panels
 from reader.payments.abilities import ALL_ABILITIES
@@ -125,14 +126,28 @@ def test_page_has_the_closings_rows_for_its_guest_and_changes_nothing(story):
         assert preview(event) == plan
 
 
-def test_page_reads_no_other_guests_account(monkeypatch):
-    with after(f"{KEPT} Bob.top_up@B Bob.top_up@B=20#4!bc Bob.lose_wristband Bob.report_loss") as event:
+BYSTANDERS = {
+    # What Bob does, and what the office signs before the guest's top-up is torn.
+    "blocked": ("Bob.top_up@B Bob.top_up@B=20#4!bc Bob.lose_wristband Bob.report_loss", ""),
+    "corrected": ("Bob.top_up@B Bob.give_to_guest=5", ""),
+    "adjusted": ("Bob.top_up@B Bob.top_up@B=20#4!bc", "confirm_outcomes"),
+    "first top-up credited": ("Bob.top_up@B=20#4!bc", "confirm_outcomes"),
+    "cancelled ticket": (" ".join(f"Bob.{step}" for step in f"{TICKET} load cancel_credit import_list".split()), ""),
+}
+
+
+@pytest.mark.parametrize(("story", "signed"), BYSTANDERS.values(), ids=BYSTANDERS)
+def test_page_reads_no_other_guests_account(monkeypatch, story, signed):
+    with after(f"{KEPT} {story}") as event:
+        closing.gather(event)
+        play(event, signed)
         cards, card, read = event.office.views.cards, event.counters.cards[newest(event)], set()
         own_account = cards.own_account
         cards.reset_account_cache()
         monkeypatch.setattr(cards, "own_account", lambda other: read.add(other) or own_account(other))
-        [row], _ = preview_guest(event.office, card)
-    assert (row.guest_minor, read) == (50_00, {card})
+        guest_statement(event.office, card, [])
+        preview_guest(event.office, card)
+    assert read == {card}
 
 
 CREDIT = NewOrder(Operation.REFUND, 50_00, reason=CreditReason.OTHER, may_ask=True)

@@ -140,7 +140,8 @@ def stale_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> 
         else:
             options = {"keep": _("Keep it"), "cancel": "Cancel it"}
         chosen = answers.changes.get(row_id, next(iter(options)))
-        parts = [signed.body for signed in views.cards.adjustments(body.reason) if signed.body.subject == body.subject]
+        similar = views.cards.adjustments(body.reason, only=only)
+        parts = [signed.body for signed in similar if signed.body.subject == body.subject]
         if chosen == "cancel":
             parts = [part.cancelled() for part in parts]
         yield Outcome(

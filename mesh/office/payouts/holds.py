@@ -19,7 +19,7 @@ from mesh.payments.views.missing_taps import ReadEntry
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.stale_adjustments import stale_adjustments
 from mesh.payments.views.payable import HOLD_TEXTS, Hold, Payable, assess_payable
-from mesh.payments.views.tickets.duplicates import all_duplicates, holders_of
+from mesh.payments.views.tickets.duplicates import all_duplicates, duplicates_on, holders_of
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
@@ -163,19 +163,18 @@ class HoldFinder:
         self._views = views
         self._assess = partial(assess_payable, views, read_entry=read_entry)
         self._claimed = claimed
-        self._known = views.cards.known_cards()
+        wanted = None if only is None else set(with_predecessors(views.cards, only))
         self._unfinished_minor = Counter[bytes]()
-        for top_up in unfinished_top_ups(views):
+        for top_up in unfinished_top_ups(views, only=wanted):
             self._unfinished_minor[top_up.tap.card] += top_up.tap.amount_minor
         self._rejected_minor = Counter[bytes]()
-        wanted = None if only is None else set(with_predecessors(views.cards, only))
-        for taps, posted in find_decided(views, read_entry, lambda posted: wanted is None or posted.card in wanted):
+        for taps, posted in find_decided(views, read_entry, only=wanted):
             if taps.suspects:
                 self._rejected_minor[posted.card] += taps.draft.wristband_minor - posted.wristband_minor
-        stale = stale_adjustments(views, holdings.batches, views.tickets)
+        stale = stale_adjustments(views, holdings.batches, views.tickets, wanted)
         self._with_stale_adjustment = {adjustment.body.card for adjustment in stale}
         self._ticket_overcharged_minor = Counter[bytes]()
-        for duplicate in all_duplicates(views.tickets):
+        for duplicate in all_duplicates(views.tickets) if wanted is None else duplicates_on(views.tickets, wanted):
             is_overcharged = duplicate.open_minor < 0
             if is_overcharged:
                 current_wristband = holders_of(views.cards, duplicate.load.body.card)[-1]
@@ -193,7 +192,7 @@ class HoldFinder:
         moved_minor = 0 if stored is None else self._moved_minor(wristband)
         if status is ClaimStatus.COMPETING:
             reasons.append(ClaimHold.COMPETING)
-        if wristband not in self._known:
+        if not self._cards.is_known(wristband):
             reasons.append(ClaimHold.UNKNOWN_WRISTBAND)
         if status is ClaimStatus.RETURNED:
             if payable.amount_minor or moved_minor:

@@ -191,10 +191,14 @@ class TapSearch:
 
 
 def find_decided(
-    views: DeviceViews, read_entry: ReadEntry, is_wanted: Callable[[ManagerAdjustment], bool] = lambda posted: True
+    views: DeviceViews,
+    read_entry: ReadEntry,
+    is_wanted: Callable[[ManagerAdjustment], bool] = lambda posted: True,
+    *,
+    only: Iterable[bytes] | None = None,
 ) -> Iterator[tuple[UnpostedTaps, ManagerAdjustment]]:
     """Draft the taps of adjustments again, because those store neither their doubt nor what they reject."""
-    bodies = (signed.body for signed in views.cards.adjustments(Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP))
+    bodies = (signed.body for signed in views.cards.adjustments(Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP, only=only))
     decided = {(body.card, body.subject): body for body in bodies}
     cards = {body.card for body in decided.values() if is_wanted(body)}
     credited_minor = {card: _credited_top_ups_minor(views.cards.account(card)) for card in cards}

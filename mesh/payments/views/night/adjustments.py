@@ -29,15 +29,17 @@ class NightAdjustment(NamedTuple):
     body: ManagerAdjustment
 
 
-def night_adjustments(views: DeviceViews, nights: Sequence[Night], *reasons: Reason) -> list[NightAdjustment]:
+def night_adjustments(
+    views: DeviceViews, nights: Sequence[Night], *reasons: Reason, only: Iterable[bytes] | None = None
+) -> list[NightAdjustment]:
     """Return the adjustments in effect except expiries, by night and position.
 
-    One of a night that has not begun is in the last.
+    One of a night that has not begun is in the last. `only` limits the wristbands.
     """
     log_ids = views.cards.log_ids()
     return sorted(
         NightAdjustment(min(body.night, nights[-1].number), log_ids[log], seq, entry_id, body)
-        for body, entry_id, log, seq in views.cards.adjustments(*(reasons or EXCEPT_EXPIRY))
+        for body, entry_id, log, seq in views.cards.adjustments(*(reasons or EXCEPT_EXPIRY), only=only)
     )
 
 

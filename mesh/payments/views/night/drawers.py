@@ -128,7 +128,8 @@ def _read_till(holdings: Holdings, serial: int) -> tuple[Sequence[MoneyLog], lis
     # Taps in suspense have moved cash too, and finding them would take a pass over every wristband.
     logs = read_registers(holdings, {}, index, serial).get(serial, [])
     shifts = list(drawer_shifts(holdings, logs, index)) if logs else []
-    adjustments = (adjustment for adjustment in night_adjustments(views, nights) if adjustment.body.serial == serial)
+    candidates = night_adjustments(views, nights, only=views.cards.adjusted_at(serial))
+    adjustments = (adjustment for adjustment in candidates if adjustment.body.serial == serial)
     return logs, adjust_drawers(shifts, adjustments, nights, views)
 
 

@@ -241,13 +241,18 @@ class WristbandsView:
         return KeysView(self._state.packed)
 
     def known_cards(self) -> set[bytes]:
-        """Like :meth:`cards`, but include the wristbands whose taps are all lost, if a reader has seen them.
+        """Like :meth:`cards`, but include the wristbands without taps that are known (:meth:`is_known`)."""
+        candidates = {*self._state.claims, *self.sightings.all_cards()}
+        return {*self._state.packed, *filter(self.is_known, candidates)}
+
+    def is_known(self, card: bytes) -> bool:
+        """Return True if a wristband has a tap, or if its taps are all lost but a reader has seen it.
 
         One whose first top-up was interrupted is known once a manager has credited that.
         """
-        without_taps = (card for card in self._state.claims if card not in self._state.packed)
-        credited = (card for card in without_taps if credited_top_ups(self.account(card)))
-        return {*self._state.packed, *self.sightings.cards(), *credited}
+        if card in self._state.packed or self.sightings.records(card):
+            return True
+        return card in self._state.claims and bool(credited_top_ups(self.account(card)))
 
     def taps(self, card: bytes) -> list[tuple[Transaction, bytes]]:
         """Return each well-formed transaction of a wristband, valid or not, with the record that it wrote.
@@ -356,6 +361,14 @@ class WristbandsView:
     def virtual_record(self, reissue: Transaction) -> bytes:
         """Return the hash prefix of the record that an outgoing reissue leaves behind."""
         return self._state.virtual_records[reissue.consumed]
+
+    def adjusted_at(self, serial: int) -> list[bytes]:
+        """Return the wristbands with an adjustment, in effect or not, that names this device. It reads no account."""
+        return [
+            card
+            for card, claims in self._state.claims.items()
+            if any(signed.body.serial == serial for signed in signed_adjustments(claims))
+        ]
 
     def adjustments(self, *reasons: Reason, only: Iterable[bytes] | None = None) -> list[SignedAdjustment]:
         """Return the adjustments in effect, also those without a wristband. Naming `reasons` saves other accounts."""
