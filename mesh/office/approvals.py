@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import LocalError
 from mesh.office.manager import open_manager
@@ -13,6 +14,8 @@ from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.approval import Approval
 from mesh.payments.remedies import Refusal, ShowDevices
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.ticket_tills import lost_tills
 from mesh.payments.views.wristbands.number import find_wristband
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, find_device, open_authority
@@ -22,8 +25,8 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, find_device, open
 class OpenApproval:
     approval: Approval
     device_name: str
-    is_at_lost_till: bool
-    """True if a till may have paid it out in cash, and will never say so. A thief's payout would not count."""
+    lost_till: DeviceCertificate | None
+    """The till that reserved it, if that will never say what it did. A thief's payout would not count."""
 
 
 def find_open_approvals(
@@ -37,8 +40,25 @@ def find_open_approvals(
     else:
         approvals = [approval for card in only for approval in views.approvals.open(card)]
     tills = lost_tills(views) if approvals else []
-    lost = {key_id(till.log_key) for till in tills if not views.returns.is_missing(till.serial)}
-    return [OpenApproval(approval, _device_name(views, approval), approval.device in lost) for approval in approvals]
+    return [
+        OpenApproval(approval, _device_name(views, approval), _find_lost_till(views, tills, approval))
+        for approval in approvals
+    ]
+
+
+def _find_lost_till(
+    views: DeviceViews, tills: Iterable[DeviceCertificate], approval: Approval
+) -> DeviceCertificate | None:
+    till = next((till for till in tills if key_id(till.log_key) == approval.device), None)
+    return None if till is None or views.returns.is_missing(till.serial) else till
+
+
+def may_be_paid_out(holdings: Holdings, reserved: OpenApproval) -> bool:
+    """Return True if a till may have paid it out in cash just before it died, having reserved the whole balance."""
+    approval = reserved.approval
+    if reserved.lost_till is None or approval.is_reissue:
+        return False
+    return assess_payable(holdings.views, approval.card, entry_reader(holdings)).amount_minor == approval.amount_minor
 
 
 def _device_name(views: DeviceViews, approval: Approval) -> str:

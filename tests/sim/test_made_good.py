@@ -5,11 +5,13 @@ from dataclasses import replace
 import pytest
 
 from gateway.settlement.journal.reading import read_journal
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Kind, Operation
 from mesh.office.closing.open_items import Risk
-from mesh.office.closing.plan import plan_closing, preview_guest
+from mesh.office.closing.outcome import Answers, as_entries
+from mesh.office.closing.plan import _Planner, plan_closing, preview_guest
 from mesh.office.payouts.planning import guest_statement
 from mesh.payments.entries.adjustment import CreditReason
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from reader.display import lines, panels
 from reader.payments.abilities import ALL_ABILITIES
 from reader.tap import events
@@ -81,7 +83,8 @@ def test_credit_that_is_given_after_signing_is_named(till):
         closing.gather(event)
         play(event, f"confirm_outcomes refund@{till}=500 connect_all")
         assert read_journal(event.office).risks[Risk.MADE_GOOD] == 50_00
-        [], [item] = preview_guest(event.office, event.counters.cards[newest(event)])
+        preview = preview_guest(event.office, event.counters.cards[newest(event)])
+    [], [item] = preview.rows, preview.signed_items
     assert item.text == (
         "A till has since credited EUR 50.00 without a receipt. If that was for the same loss, the guest gets "
         "EUR 50.00 twice."
@@ -120,10 +123,34 @@ def test_page_has_the_closings_rows_for_its_guest_and_changes_nothing(story):
         assert plan.outcomes
         for guest, band in event.wristbands():
             own = {event.counters.cards[other] for other in guest.wristbands}
-            rows, _ = preview_guest(event.office, event.counters.cards[band])
+            rows = preview_guest(event.office, event.counters.cards[band]).rows
             assert shown(rows) == shown(row for row in plan.outcomes if row.card in own)
         assert event.office.views.cards.digest() == before
         assert preview(event) == plan
+
+
+@pytest.mark.parametrize("name", PAGES)
+def test_page_predicts_what_is_payable_after_the_closing(name):
+    with after(PAGES[name]) as event:
+        closing.gather(event)
+        first = event.person(Step("")).wristbands[0]
+        previews = [preview_guest(event.office, event.counters.cards[band]) for band in (first, newest(event))]
+        before_minor = event.payable(newest(event)).amount_minor
+        play(event, "confirm_outcomes")
+        after_minor = event.payable(newest(event)).amount_minor
+    assert [preview.payable_minor for preview in previews] == [after_minor] * 2
+    assert previews[1].is_gain == (after_minor > before_minor)
+
+
+def test_undo_forgets_a_drafted_expiry_and_survives_a_malformed_draft():
+    with after(KEPT) as event:
+        cards, card = event.office.views.cards, event.counters.cards[newest(event)]
+        expiry = ManagerAdjustment(reason=Reason.EXPIRY, subject=bytes(16), card=card, night=1, wristband_minor=-10_00)
+        planner = _Planner(event.office, Answers(), [card])
+        planner._assume([(Kind.MANAGER_ADJUSTMENT, b"\xff"), *as_entries([expiry])])
+        assert cards.account(card).balance_minor == 0
+        planner.undo()
+        assert cards.account(card).balance_minor == 10_00
 
 
 BYSTANDERS = {

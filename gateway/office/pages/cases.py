@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Container
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -27,7 +25,7 @@ from gateway.office.text.cases import (
     summarise_decision,
     top_up_note,
 )
-from gateway.office.text.cases_find import search_top_ups
+from gateway.office.text.cases_find import read_claims, search_top_ups
 from gateway.office.text.cases_json import Fields, show_document, tap_fields
 from gateway.office.text.charges import charge_lines, replacement_rows, with_late_cash
 from gateway.office.text.claims import claim_documents
@@ -35,14 +33,11 @@ from gateway.office.text.guest_statement import payout_fields, related_wristband
 from gateway.office.wristband_search import search_wristband
 from mesh.core.kinds import Role
 from mesh.dashboard.text import wording_of
-from mesh.errors import LocalError, TapmeshError
+from mesh.errors import LocalError
 from mesh.messages import _, capitalise, message_of
 from mesh.office.adjustments.refunds import refundable_amounts
 from mesh.office.cases import RecordedAnswer, RecordedDecision, record_answer, record_charge, record_decision
 from mesh.office.closing.plan import preview_guest
-from mesh.office.payouts.claims import open_claims
-from mesh.office.payouts.holds import Outcome
-from mesh.office.payouts.selection import StoredClaim
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.service.cases import stored_cases
 from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
@@ -61,11 +56,11 @@ from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.questions import questions_of
 from mesh.payments.views.wristbands.refunds import refunds_by_tap
-from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import previous_wristbands
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
 _SEARCH_FIELDS: Final = ("number", "till", "amount", "at")
+_RESULTS: Final = ("history", "ticket", "matches", "claims", "statement", "top_ups", "has_more", "problem")
 _WORDING: Final = {
     "operation": lambda tap: capitalise(describe_operation(tap)),
     "top_up_note": top_up_note,
@@ -80,9 +75,10 @@ routes = Routes()
 @routes.page("/wristbands")
 def wristbands(visit: Visit) -> Page:
     query = {name: visit.query.get(name, "").strip() for name in _SEARCH_FIELDS}
-    found: Fields = dict.fromkeys(("history", "ticket", "matches", "claims", "top_ups", "has_more", "problem"))
+    found: Fields = dict.fromkeys(_RESULTS)
     if any(query.values()):
-        _read_claims(visit, ())  # Indexing the claims is slow at first, so do that while the snapshot is free.
+        # Indexing the claims is slow at first, so do that while the snapshot is free.
+        read_claims(visit.venue, (), visit.office.claim_index)
     with visit.replica() as replica:
         tills = sorted({device.name for device in replica.holdings.views.devices.all() if Role.TILL in device.roles})
         try:
@@ -91,10 +87,9 @@ def wristbands(visit: Visit) -> Page:
                 card = bytes.fromhex(found["history"]["card"])
                 found |= _read_state(replica, card)
                 found |= _read_statement(visit, replica, found["history"])
-                found["open_items"] = preview_guest(replica.holdings, card)
                 found["taps"] = TapWording(stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings), [card])
         except LocalError as error:
-            found["problem"] = message_of(error)
+            found |= {"history": None, "problem": message_of(error)}
     if found["history"]:
         found["rows"] = _history_rows(found["history"])
     context = {"query": query, "tills": tills, "within_minutes": WITHIN_MINUTES}
@@ -124,30 +119,25 @@ def _read_state(replica: Replica, card: bytes) -> Fields:
 
 
 def _read_statement(visit: Visit, replica: Replica, history: Fields) -> Fields:
-    card = bytes.fromhex(history["card"])
-    claims = _read_claims(visit, related_wristbands(replica.holdings, card))
-    payout = payout_fields(replica.holdings, card, claims)
-    statement = word_statement(history | {"payout": payout}, replica.config.currency.format)
-    if claims is None:
-        return {"statement": statement}
-    own = [stored for stored in claims if stored.claim.wristband == card]
-    if outgoing_reissues(replica.holdings.views.cards.account(card)):
-        unpaid = "reissued"
-    elif payout["outcome"] == Outcome.ON_HOLD:
-        unpaid = "held"
-    else:
-        unpaid = "open"
-    # Show only the time and status of each claim: bank details stay with the organiser.
-    documents = claim_documents(replica.holdings.views, own, show_accounts=False)
-    rows = [(claim["time_ms"], unpaid if claim["status"] == "open" else claim["status"]) for claim in documents]
-    return {"statement": statement, "claims": rows}
-
-
-def _read_claims(visit: Visit, wristbands: Container[bytes]) -> list[StoredClaim] | None:
-    """Return None if the claims are unreadable. The page then says so."""
-    with suppress(TapmeshError), open_claims(visit.venue) as claims:
-        return claims.store.load_of(wristbands, visit.office.claim_index)
-    return None
+    """Leave out what cannot be read, so that staff can still see the history and block the wristband."""
+    card, holdings = bytes.fromhex(history["card"]), replica.holdings
+    claims = read_claims(visit.venue, related_wristbands(holdings, card), visit.office.claim_index)
+    found: Fields = {}
+    if claims is not None:
+        # Show only the time and status of each claim: bank details stay with the organiser.
+        own = [stored for stored in claims if stored.claim.wristband == card]
+        documents = claim_documents(holdings.views, own, show_accounts=False)
+        found["claims"] = [(claim["time_ms"], claim["status"]) for claim in documents]
+    payout = preview = None
+    try:
+        payout = payout_fields(holdings, card, claims)
+        preview = preview_guest(holdings, card)
+    except LocalError as error:
+        found["problem"] = message_of(error)
+    if payout is not None:
+        rows = () if preview is None else preview.rows
+        found["statement"] = word_statement(history | {"payout": payout}, replica.config.currency.format, rows)
+    return found | {"preview": preview}
 
 
 def _search(venue: Path, replica: Replica, *, number: str, till: str, amount: str, at: str) -> Fields:

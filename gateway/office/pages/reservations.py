@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 import trio
@@ -11,7 +12,8 @@ import trio
 from gateway.office.handlers import Done, Routes, Submission
 from mesh.core.text import format_count, format_list
 from mesh.errors import LocalError
-from mesh.office.approvals import OpenApproval, find_open_approvals, release_approvals
+from mesh.office.approvals import OpenApproval, find_open_approvals, may_be_paid_out, release_approvals
+from mesh.office.manager import manager_holdings
 from mesh.office.venue import read_config
 from mesh.payments.remedies import Caution, SettleDoubts, advise
 from mesh.payments.views.device_views import DeviceViews
@@ -56,7 +58,7 @@ def release(form: Submission) -> Done:
 
     def review(found: Sequence[OpenApproval]) -> None:
         lines = [f"This ends {format_count(len(found), 'reservation')}, so that the money can be spent or paid out."]
-        may_be_paid = any(reserved.is_at_lost_till for reserved in found)
+        may_be_paid = _may_any_be_paid_out(form.venue, found)
         lines += [_LOST_TILL, _ASK_STAFF] if may_be_paid else [_ASK_STAFF]
         button = "Release anyway" if may_be_paid else "Release"
         rows = (
@@ -72,3 +74,10 @@ def release(form: Submission) -> Done:
     numbers = list(dict.fromkeys(wristband_number(reserved.approval.card) for reserved in released))
     summary = f"Released {total(released)} that was reserved on {format_list(numbers, _NUMBERS_SHOWN_MAX)}."
     return Done(summary, "This applies once it has reached the ledger.")
+
+
+def _may_any_be_paid_out(venue: Path, found: Sequence[OpenApproval]) -> bool:
+    if not any(reserved.lost_till for reserved in found):
+        return False  # Loading the holdings is slow.
+    with manager_holdings(venue) as holdings:
+        return any(may_be_paid_out(holdings, reserved) for reserved in found)

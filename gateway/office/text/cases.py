@@ -107,12 +107,6 @@ def top_up_note(top_up: Fields, money: _Money) -> str:
 def history_lines(history: Fields) -> Iterator[str]:
     money, number = _money_format(history), history["wristband"]
     yield f"Wristband {number}. Balance: {money(history['balance_minor'])}."
-    for key, credit in (
-        ("reimbursed_minor", "purchases by someone else"),
-        ("credited_top_ups_minor", "missing top-ups"),
-    ):
-        if history[key]:
-            yield f"That includes {money(history[key])} credited for {credit}."
     yield from balance_notes(history, money)
     yield from statement_lines(history, money)
     rows = [_history_row(tap, money) for tap in history["taps"]]
@@ -133,10 +127,6 @@ def history_lines(history: Fields) -> Iterator[str]:
 
 
 def balance_notes(account: Fields, money: _Money) -> Iterator[str]:
-    if account["has_missing_taps"]:
-        yield _("Some taps are missing, so the balance may change. Without them it is {amount}.").format(
-            amount=money(account["posted_minor"])
-        )
     if account["unconfirmed_minor"]:
         yield _("The wristband shows a further credit of {amount}, which is not confirmed.").format(
             amount=money(account["unconfirmed_minor"])
@@ -145,6 +135,10 @@ def balance_notes(account: Fields, money: _Money) -> Iterator[str]:
 
 def case_notes(case: Fields, money: _Money) -> Iterator[str]:
     """Explain the balance in a case, which has no room for the whole statement."""
+    if case["has_missing_taps"]:
+        yield _("Some taps are missing, so the balance may change. Without them it is {amount}.").format(
+            amount=money(case["posted_minor"])
+        )
     yield from balance_notes(case, money)
     yield from term_notes(case["terms"], money)
     for branch in case["branches"]:

@@ -49,20 +49,18 @@ def _with_payout(history: Fields, source: CaseSource, directory: Path) -> Fields
     if not isinstance(source, HeldCases) or Role.SETTLEMENT in source.holdings.certificate.roles:
         return history | {"payout": None}
     card = bytes.fromhex(history["card"])
-    claims = _read_claims(directory, related_wristbands(source.holdings, card))
+    venue = directory.resolve().parent
+    is_office = directory.resolve().name == MANAGER_DIRECTORY and is_venue(venue)
+    claims = read_claims(venue, related_wristbands(source.holdings, card), {}) if is_office else None
     return history | {"payout": payout_fields(source.holdings, card, claims)}
 
 
-def _read_claims(directory: Path, wristbands: Container[bytes]) -> list[StoredClaim] | None:
-    """Return None unless this is the directory of an office's manager, and its claims can be read."""
-    directory = directory.resolve()
-    venue = directory.parent
-    if directory.name != MANAGER_DIRECTORY or not is_venue(venue):
-        return None
+def read_claims(venue: Path, wristbands: Container[bytes], index: dict[bytes, bytes]) -> list[StoredClaim] | None:
+    """Return None if the claims cannot be read. `index` is the caller's cache of each claim's wristband."""
     if not (venue / CLAIMS_FILE).exists():
         return []  # Opening the store would create it.
     with suppress(TapmeshError), open_claims(venue) as claims:
-        return claims.store.load_of(wristbands, {})
+        return claims.store.load_of(wristbands, index)
     return None
 
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from gateway.office.text.cases_json import Fields
 from gateway.office.text.payouts import remedy_for
 from mesh.messages import _, capitalise, sentences, with_full_stop
+from mesh.office.closing.outcome import Outcome as ClosingRow
 from mesh.office.payouts.holds import BEYOND_BALANCE, REASON_TEXTS, ClaimHold, HeldBack, Outcome, Reason
 from mesh.office.payouts.planning import guest_statement
 from mesh.office.payouts.selection import StoredClaim
@@ -88,6 +90,8 @@ class ReasonText(NamedTuple):
     next_step: str
     remedy: str
     """The organiser's version of `next_step`, with commands or buttons."""
+    items: Sequence[ClosingRow]
+    """The closing's rows that give the facts."""
 
 
 class HoldText(NamedTuple):
@@ -100,6 +104,8 @@ class StatementText(NamedTuple):
     remarks: str
     holds: list[HoldText]
     rows: list[TermRow]
+    other_items: Sequence[ClosingRow] = ()
+    """The closing's rows that are the reason for no hold of this wristband."""
 
 
 def related_wristbands(holdings: Holdings, card: bytes) -> set[bytes]:
@@ -127,8 +133,11 @@ def _hold_fields(held: HeldBack) -> Fields:
     return {"amount_minor": held.amount_minor, "reasons": [reason.value for reason in held.reasons]}
 
 
-def word_statement(history: Fields, money: _Money) -> StatementText:
-    """Word the document of `tapmesh cases history`. A ledger's has no `payout`."""
+def word_statement(history: Fields, money: _Money, items: Sequence[ClosingRow] = ()) -> StatementText:
+    """Word the document of `tapmesh cases history`. A ledger's has no `payout`.
+
+    Each of the closing's `items` is listed once, with the first reason that it explains.
+    """
     payout = history.get("payout")
     if payout is None:
         amount_minor = sum(history["terms"].values())
@@ -137,7 +146,7 @@ def word_statement(history: Fields, money: _Money) -> StatementText:
         rows = [*_term_rows(history, history["terms"]), TermRow("Payable at most", amount_minor, is_sum=True)]
         holds = []
         if undecided_minor := -history["terms"].get(Term.UNDECIDED_CHARGE, 0):
-            holds.append(_word_hold(undecided_minor, [ClaimHold.UNDECIDED_CHARGE], money))
+            holds.append(_word_hold(undecided_minor, [ClaimHold.UNDECIDED_CHARGE], money, {}))
         return StatementText(verdict, remarks, holds, rows)
 
     terms = dict(payout["terms"])
@@ -146,9 +155,13 @@ def word_statement(history: Fields, money: _Money) -> StatementText:
     total = _("Payable with a valid claim") if unclaimed_minor else _("The next run pays")
     rows = [*_term_rows(history, terms), TermRow(total, sum(terms.values()), is_sum=True)]
     remarks = sentences(*_remarks(history, payout, money))
-    all_holds = filter(None, (payout["hold"], *payout["further_holds"]))
-    holds = [_word_hold(hold["amount_minor"], hold["reasons"], money) for hold in all_holds]
-    return StatementText(_verdict(payout, money), remarks, holds, rows)
+    all_holds = [hold for hold in (payout["hold"], *payout["further_holds"]) if hold]
+    reasons = [reason for hold in all_holds for reason in hold["reasons"]]
+    by_reason = defaultdict[str | None, list[ClosingRow]](list)
+    for item in items:
+        by_reason[next((reason for reason in reasons if reason in item.explains), None)].append(item)
+    holds = [_word_hold(hold["amount_minor"], hold["reasons"], money, by_reason) for hold in all_holds]
+    return StatementText(_verdict(payout, money), remarks, holds, rows, by_reason[None])
 
 
 def _verdict(payout: Fields, money: _Money) -> str:
@@ -191,20 +204,23 @@ def _remarks(history: Fields, payout: Fields, money: _Money) -> Iterator[str]:
         yield _("Claims are not known here, and may change this.")
 
 
-def _word_hold(amount_minor: int, reasons: Sequence[str], money: _Money) -> HoldText:
+def _word_hold(
+    amount_minor: int, reasons: Sequence[str], money: _Money, items: Mapping[str | None, Sequence[ClosingRow]]
+) -> HoldText:
     if not amount_minor:
         headline: str = _("On hold")
     elif BEYOND_BALANCE.issuperset(reasons):
         headline = _("Up to {amount} more is held back").format(amount=money(amount_minor))
     else:
         headline = _("{amount} is held back").format(amount=money(amount_minor))
-    return HoldText(headline, [_word_reason(name) for name in reasons])
+    return HoldText(headline, [_word_reason(name, items.get(name, ())) for name in reasons])
 
 
-def _word_reason(name: str) -> ReasonText:
+def _word_reason(name: str, items: Sequence[ClosingRow]) -> ReasonText:
     reason = _REASONS[name]
     cause = with_full_stop(capitalise(REASON_TEXTS[reason]))
-    return ReasonText(cause, _NEXT_STEPS.get(reason, _AT_CLOSING), remedy_for(reason))
+    at_closing = "" if items else _AT_CLOSING  # The page goes on to say what the closing does with them.
+    return ReasonText(cause, _NEXT_STEPS.get(reason, at_closing), remedy_for(reason), items)
 
 
 def _term_rows(history: Fields, terms: Mapping[str, int]) -> Iterator[TermRow]:

@@ -25,12 +25,14 @@ from mesh.core.text import format_list
 from mesh.messages import Message, _, join, message_of, sentences, with_full_stop
 from mesh.office.cases import case_entries
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
+from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.answers import draft_answer
 from mesh.payments.views.wristbands.cases import Branch
 from mesh.payments.views.wristbands.charges import ChargeDraft
@@ -46,6 +48,13 @@ from mesh.progress import track
 
 _DISPUTED: Final = _("Wristbands with disputed purchases")
 _REGISTERS_SHOWN: Final = 3
+_CASE_HOLDS: Final = (
+    Hold.BLOCKED,
+    Hold.DOUBLE_REISSUE,
+    ClaimHold.UNDECIDED_CHARGE,
+    ClaimHold.OVERCHARGED,
+    ClaimHold.NETTED_PURCHASES,
+)
 
 
 def case_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
@@ -136,6 +145,7 @@ class _CaseDrafter:
             options=question.options,
             chosen=self._choose(question),
             entries=(),
+            explains=_CASE_HOLDS,
         )
 
     def _describe_block(self, use: UseAfterBlock) -> str:
@@ -174,6 +184,7 @@ class _CaseDrafter:
             chosen=chosen,
             entries=[self._correct(new, amount_minor) for new, amount_minor in sorted(changes.items()) if amount_minor],
             guest_minor=-charged_minor,
+            explains=[ClaimHold.REISSUED_AGAIN],
         )
 
     def _correct(self, card: bytes, amount_minor: int) -> tuple[Kind, bytes]:

@@ -18,21 +18,20 @@ from dataclasses import replace
 
 from mesh.core.kinds import Kind
 from mesh.messages import _
-from mesh.office.approvals import find_open_approvals
+from mesh.office.approvals import find_open_approvals, may_be_paid_out
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope, as_entries
+from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.charges import draft_ticket_charge
 from mesh.office.traders.lost_tills import LOST_PAYOUT_NOTE
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
-from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.ticket_code import ticket_number
-from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.stale_adjustments import is_obsolete_correction, stale_adjustments
-from mesh.payments.views.payable import assess_payable
-from mesh.payments.views.ticket_tills import lost_tills
+from mesh.payments.views.payable import Hold
 from mesh.payments.views.tickets.duplicates import all_duplicates, duplicates_on
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
 
@@ -52,11 +51,12 @@ def reservation_outcomes(holdings: Holdings, answers: Answers, only: Scope = Non
             options={"release": _("Release it to the guest")},
             chosen="release",
             entries=[(Kind.APPROVAL_RELEASE, approval.encode_release())],
+            explains=[Hold.RESERVED],
         )
-        payout = _draft_lost_payout(holdings, approval)
-        if payout is not None:
+        if reserved.lost_till is not None and may_be_paid_out(holdings, reserved):
+            payout = _draft_lost_payout(holdings, approval, reserved.lost_till.serial)
             # Releasing it by default would let a guest who got the cash claim it again.
-            options = {OPEN: "Leave open", "paid": "The till paid it out in cash", **row.options}
+            options = {OPEN: _("Leave open"), "paid": "The till paid it out in cash", **row.options}
             row = replace(row, options=options, chosen=answers.changes.get(row_id, OPEN))
             if row.chosen == "paid":
                 row = replace(row, entries=[*row.entries, *as_entries([payout])], guest_minor=payout.wristband_minor)
@@ -73,22 +73,16 @@ def _digest(approval: Approval) -> bytes:
     return hashlib.sha256(approval.encode_release()).digest()[:HASH_PREFIX_BYTES]
 
 
-def _draft_lost_payout(holdings: Holdings, approval: Approval) -> ManagerAdjustment | None:
-    """Return the payout that a till may have made just before it died, if it had reserved the whole balance."""
-    views = holdings.views
-    till = next((till for till in lost_tills(views) if key_id(till.log_key) == approval.device), None)
-    if till is None or views.returns.is_missing(till.serial) or approval.is_reissue:
-        return None
-    if assess_payable(views, approval.card, entry_reader(holdings)).amount_minor != approval.amount_minor:
-        return None
+def _draft_lost_payout(holdings: Holdings, approval: Approval, serial: int) -> ManagerAdjustment:
+    """Return the payout that a till may have made just before it died."""
     return ManagerAdjustment(
         reason=Reason.CORRECTION,
         subject=_digest(approval),
         card=approval.card,
         wristband_minor=-approval.amount_minor,
-        serial=till.serial,
+        serial=serial,
         top_ups_minor=-approval.amount_minor,
-        night=current_night(find_nights(views)).number,
+        night=current_night(find_nights(holdings.views)).number,
         note=LOST_PAYOUT_NOTE,
     )
 
@@ -122,6 +116,7 @@ def ticket_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) ->
             chosen=chosen,
             entries=as_entries(superseding(views.cards.account(body.card), body) for body in (charge, *cancellations)),
             guest_minor=charge.wristband_minor - sum(earlier.wristband_minor for earlier in duplicate.charges),
+            explains=[Hold.DUPLICATE_CREDIT, ClaimHold.TICKET_OVERCHARGED],
         )
 
 
@@ -154,4 +149,5 @@ def stale_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> 
             chosen=chosen,
             entries=as_entries(superseding(views.cards.account(part.card), part) for part in parts),
             guest_minor=-body.wristband_minor if chosen == "cancel" else 0,
+            explains=[ClaimHold.STALE_ADJUSTMENT],
         )

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 from mesh.core.kinds import Kind
+from mesh.office.payouts.holds import Reason
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
 from mesh.payments.views.wristbands.questions import Choice
 
@@ -56,6 +57,8 @@ class Outcome:
     """What the organiser may bear besides, which the logs cannot tell. The plan takes this from the open items."""
     suspects: Collection[int] = ()
     """The serials of the devices about which to ask whether they were stolen."""
+    explains: Collection[Reason] = ()
+    """The reasons to hold back a payout that `detail` gives the facts for."""
 
 
 def as_entries(adjustments: Iterable[ManagerAdjustment]) -> list[tuple[Kind, bytes]]:

@@ -17,6 +17,7 @@ which may have been real. A row that is left open has no cost yet, so its loss c
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -24,6 +25,7 @@ from typing import Final, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.errors import PeerError
 from mesh.messages import _, join, sentences
 from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.cases import case_outcomes
@@ -47,9 +49,10 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import advise, option
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.cases import HeldCases
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.undecided import find_undecided
 from mesh.payments.views.night.wording import Wording
+from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.adjustments import spent_expired_minor
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
@@ -105,6 +108,19 @@ class ClosingPlan:
     def total_risk_minor(self) -> int:
         """With that of earlier decisions, as Summary will show it."""
         return self.risk_minor + sum(item.risk_minor for item in self.other_items)
+
+
+@dataclass(frozen=True, slots=True)
+class GuestPreview:
+    rows: Sequence[Outcome]
+    signed_items: Sequence[OpenItem]
+    """The credits that a till may have repeated, and that are signed already."""
+    current: bytes
+    """The wristband that was asked about, or its newest replacement."""
+    payable_minor: int
+    """What is payable on that one once the rows are signed, if nothing else holds it back."""
+    is_gain: bool
+    """True if the rows give the guest money, which a till should then not give as well."""
 
 
 def settle_doubts(venue: Path, answers: Answers, review: Callable[[ClosingPlan], None]) -> ClosingPlan:
@@ -163,23 +179,35 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
     )
 
 
-def preview_guest(holdings: Holdings, card: bytes) -> tuple[list[Outcome], list[OpenItem]]:
-    """Return the rows that a wristband, its predecessors and its replacements would get if the event closed now.
+def preview_guest(holdings: Holdings, card: bytes) -> GuestPreview | None:
+    """Say what a wristband, its predecessors and its replacements would get if the event closed now.
 
-    The items are the credits that a till may have repeated, and that are signed already. This reads no other guest's
-    account, and leaves the snapshot as it is. So it omits the rows about wrong clocks, which need whole telemetry logs,
-    and by default sign nothing.
+    This reads no other guest's account, except for the count of a drawer. So it omits the rows about wrong clocks,
+    which need whole telemetry logs, and by default sign nothing. It changes the snapshot and then restores it, so the
+    caller must hold that exclusively.
+
+    Returns None if the event's rules allow no standard outcomes. Raises `CannotAdjust`.
     """
     cards = holdings.views.cards
     if _obstacle(holdings):
-        return [], []
+        return None
     scope = {holder for member in with_predecessors(cards, card) for holder in holders_of(cards, member)}
+    current = holders_of(cards, card)[-1]
+    before_minor = _payable_minor(holdings, current)
     planner = _Planner(holdings, _STANDARD, sorted(scope))
     try:
         planner.draft(is_complete=True)
-        return planner.finish(made_good_items(holdings, scope))
+        rows, signed_items = planner.finish(made_good_items(holdings, scope))
+        after_minor = _payable_minor(holdings, current)
     finally:
         planner.undo()
+    # Posting a missing top-up changes no payable amount, because that allows for it already.
+    is_gain = after_minor > before_minor or any(row.guest_minor > 0 for row in rows)
+    return GuestPreview(rows, signed_items, current, after_minor, is_gain)
+
+
+def _payable_minor(holdings: Holdings, card: bytes) -> int:
+    return assess_payable(holdings.views, card, entry_reader(holdings)).without_excess_return().amount_minor
 
 
 def _obstacle(holdings: Holdings) -> str | None:
@@ -215,26 +243,31 @@ class _Planner:
         self._signed_rows: dict[bytes, str] = {}
         """Likewise, the id of its last row that has entries."""
         self._borne_before_minor: dict[bytes, int] = {}
-        self._assumed: list[tuple[Kind, bytes]] = []
+        self._assumed_count = 0
+        self._changed: set[bytes] = set()
+        """The wristbands that `undo` must restore."""
 
     def draft(self, *, is_complete: bool) -> None:
         self.add(stale_outcomes)  # Only once: staleness depends on when an adjustment was signed.
         for _round in range(_ROUNDS_MAX):
-            drafted = len(self._assumed)
+            drafted = self._assumed_count
             for drafter in _drafters(is_complete=is_complete):
                 self.add(drafter)
-            if len(self._assumed) == drafted:
+            if self._assumed_count == drafted:
                 break
 
     def undo(self) -> None:
         """Restore the snapshot after drafting for some wristbands."""
-        for kind, body in self._assumed:
-            self._holdings.views.cards.forget_unsigned(decode_manager_claim(kind, body).card)
+        for card in self._changed:
+            self._holdings.views.cards.forget_unsigned(card)
 
     def _assume(self, entries: Sequence[tuple[Kind, bytes]]) -> None:
         if self._only is not None:  # A release cannot be undone, and changes no account.
             entries = [(kind, body) for kind, body in entries if kind is not Kind.APPROVAL_RELEASE]
-        self._assumed += entries
+            for kind, body in entries:
+                with suppress(PeerError):  # Folding ignores such a body too.
+                    self._changed.add(decode_manager_claim(kind, body).card)
+        self._assumed_count += len(entries)
         assume_signed(self._holdings, self._log_id, entries)
 
     def add(self, drafter: _Drafter) -> None:

@@ -43,6 +43,7 @@ from typing import Final, NamedTuple
 from mesh.core.kinds import Operation
 from mesh.messages import Message, _, join, sentences
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope, as_entries
+from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import closing_obstacles, event_config
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
@@ -55,6 +56,7 @@ from mesh.payments.views.night.drawers import find_difference_minor
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.sign_off import lost_serials
+from mesh.payments.views.payable import Hold
 from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, find_corrections, find_repeats, unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import adjustment_id, lapsed_gap_decision
 from mesh.payments.views.wristbands.gap_split import CountAs
@@ -216,6 +218,7 @@ class _Rows:
             entries=as_entries(adjustments),
             guest_minor=sum(adjustment.wristband_minor for adjustment in adjustments),
             suspects=first.suspects if topic == _SUSPECT else (),
+            explains=[ClaimHold.UNFINISHED_TOP_UP if first.doubt is Doubt.UNFINISHED else Hold.MISSING_TAPS],
         )
 
     def _options(self, parts: Sequence[UnpostedTaps]) -> dict[str, _Option]:

@@ -168,9 +168,11 @@ class WristbandsView:
             self._ingest.add_claim(decision.card, claim)
 
     def forget_unsigned(self, card: bytes) -> None:
-        """Drop the decisions that a preview has folded at seq 0, where no log has one."""
+        """Drop the decisions and expiries that a preview has folded at seq 0, where no log has one."""
         if signed := {claim: None for claim in self._state.claims.pop(card) or () if claim.seq}:
             self._state.claims[card] = signed
+        if expiries := [expiry for expiry in self._state.expiries.pop(card) or () if expiry.claim.seq]:
+            self._state.expiries[card] = expiries
         self._state.adjustments += 1
 
     def fold_payout(

@@ -163,7 +163,7 @@ def test_purchases_of_a_finder_are_reimbursed_from_the_history(event):
         last = command_json(event, "cases", "history", number)["taps"][-1]["name"]
         preview = browser.submit(browser.get(f"/wristbands?number={number}"), "/cases/resolve", first=last)
         assert f"balance of {number} 182.65 187.00" in preview.text
-        assert "Includes reimbursements of EUR 4.35" in browser.confirm(preview).text
+        assert "Credited by the organiser +4.35" in browser.confirm(preview).text
 
 
 @pytest.mark.full

@@ -34,7 +34,7 @@ EXPECTED = {
         "Posted balance 45.50 Taps that have not synced -7.00 On hold -38.50 The next run pays 0.00",
     ),
     "cloned": (f"{NOTHING_NOW} EUR 41.50 is held back", "open case. A manager must resolve the case"),
-    "lost": (f"{NOTHING_NOW} EUR 50.00 is held back", "reported lost", "must confirm the owner", "on hold. Ask"),
+    "lost": (f"{NOTHING_NOW} EUR 50.00 is held back", "reported lost", "must confirm the owner", "not paid yet"),
     "paid": (
         "The next payout run pays EUR 3.00. EUR 50.00 has been released to the bank.",
         "Correction by the organiser +3.00 Bank payouts and donations so far -50.00",
@@ -49,7 +49,7 @@ EXPECTED = {
         "The next payout run pays EUR 45.50. EUR 4.50 is held back",
         "already spent with a previous wristband. A manager must resolve the case",
     ),
-    "duplicate credit": (f"{NOTHING_NOW} EUR 80.00 is held back", "loaded twice or cancelled. The organiser settles"),
+    "duplicate credit": (f"{NOTHING_NOW} EUR 80.00 is held back", "was loaded twice.", "Take it back"),
     "reserved": (f"{NOTHING_NOW} EUR 50.00 is held back", "reserved for an unfinished order"),
 }
 """The start of each statement, and what else it must say to the help desk."""
@@ -89,6 +89,12 @@ def test_page_gives_the_amount_the_reason_and_what_happens_next(event, desk, nam
     text = statement_on(desk, event.bands[name])
     assert text.startswith(verdict)
     assert [detail for detail in details if detail not in text] == []
+
+
+@pytest.mark.parametrize("name", ["reserved", "duplicate credit", "replacement"])
+def test_page_warns_of_a_second_credit_only_if_the_closing_gives_one(event, desk, name):
+    page = desk.get(f"/wristbands?number={event.bands[name].card.hex()}").text
+    assert "As things stand" in page and "Give no credit" not in page
 
 
 def test_organiser_gets_the_remedy_with_its_button(event, laptop):

@@ -25,10 +25,15 @@ def event(tmp_path, monkeypatch):
     """Bar B has reserved 9.00 of the guest's money, and the till 30.00."""
     monkeypatch.setattr("mesh.office.publishing._FIRST_S", 0)
     event = Mishap(tmp_path)
+    reserve(event, (event.other, 9_00), (event.till, 30_00))
+    return event
+
+
+def reserve(event, *amounts):
     service = event.venue.device("Ledger", Role.SETTLEMENT)
     answers = LogWriter(event.venue.device("Gate", Role.GATEWAY), Lane.CONTROL)
     band = event.guest
-    for bar, amount_minor in ((event.other, 9_00), (event.till, 30_00)):
+    for bar, amount_minor in amounts:
         holder = key_id(bar.device.certificate.log_key)
         approval = Approval(band.card, record_hash(band.sealed)[:16], holder, bytes(4), 0, amount_minor)
         der = service.certificate.der
@@ -36,7 +41,6 @@ def event(tmp_path, monkeypatch):
         answers.append(Kind.CHECK_ANSWER, sign_check_response(service.sign, response))
     event.logs.append(answers)
     event.deliver()
-    return event
 
 
 def reserved(event):
@@ -78,13 +82,20 @@ def test_button_in_a_row_releases_only_that_row(event):
     assert titles == {"9.00", "30.00"}
 
 
-def test_preview_warns_if_a_dead_till_may_have_paid_the_money_out(event):
+@pytest.mark.parametrize(
+    ("amount_minor", "is_asked"), [(200_00, True), (30_00, False)], ids=["whole balance", "a part"]
+)
+def test_preview_warns_of_a_dead_tills_payout_if_the_closing_asks_about_it(tmp_path, amount_minor, is_asked):
+    event = Mishap(tmp_path)
+    reserve(event, (event.till, amount_minor))
     lost = SignOff(SignOffType.LOST, event.till.serial, 1, {}, "")
     event.office.append(Kind.SIGN_OFF, lost.encode())
     event.deliver()
     with running_office(event.home) as browser:
-        preview = browser.submit(browser.get(f"/wristbands?number={event.number}"), RELEASE)
-    assert "may have paid this out in cash" in preview.text and "/closing#settle" in preview.links
+        page = browser.get(f"/wristbands?number={event.number}")
+        preview = browser.submit(page, RELEASE)
+    assert ("Reserved amounts: Leave open" in page.text) == is_asked
+    assert ("may have paid this out in cash" in preview.text) == ("/closing#settle" in preview.links) == is_asked
 
 
 def test_revocation_offers_the_release(event):

@@ -3,6 +3,7 @@
 import pytest
 
 from mesh.core.kinds import Kind, Operation
+from mesh.errors import LocalError
 from mesh.payments.entries.end import UnfinishedTap
 from mesh.payments.entries.kept_top_up import KeptTopUp
 from mesh.payments.entries.payment_methods import PaymentMethod
@@ -12,10 +13,10 @@ from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
 from tests.support.settlement.mishap import Mishap
 
-PROMISE = (
-    "Till, night 1: top-up EUR 50.00. Staff said that they kept the payment. "
-    "As things stand, the closing chooses “Accept”. It credits the guest EUR 50.00."
-)
+CAUSE = "Till, night 1: top-up EUR 50.00. Staff said that they kept the payment."
+CHOICE = "As things stand, the closing chooses: Interrupted top-ups and refunds: Accept"
+RESULT = "After the closing, EUR 250.00 is payable"
+NO_CREDIT = "Give no credit without receipt"
 TWICE = "If that was for the same loss, the guest gets EUR 50.00 twice."
 
 
@@ -37,14 +38,41 @@ def test_help_desk_sees_it_during_the_event_in_each_language_and_on_the_replacem
     address = f"/wristbands?number={wristband_number(replacement.card)}"
     with running_office(event.home, shared=True) as laptop, laptop.paired("Hana", "help_desk") as desk:
         for _ in range(2):  # The first visit must not leave its drafts in the snapshot.
-            assert f"( {event.number} ). {PROMISE}" in desk.get(address).text
-        assert PROMISE in desk.get(f"/wristbands?number={event.number}").text
-        assert "Open items" not in desk.get(f"/wristbands?number={wristband_number(bystander.card)}").text
+            page = desk.get(address).text
+            assert CAUSE in page and f"( {event.number} )" in page and f"{CHOICE} {RESULT}. {NO_CREDIT}" in page
+        page = desk.get(f"/wristbands?number={event.number}").text
+        assert CAUSE in page and f"{RESULT} on the replacement, {wristband_number(replacement.card)}" in page
+        assert "As things stand" not in desk.get(f"/wristbands?number={wristband_number(bystander.card)}").text
         assert "The closing decides it, so give no credit without receipt for it." in desk.get("/overview").text
         german, french = (desk.get(f"{address}&lang={language}").text for language in ("de", "fr"))
     assert "Unterbrochene Aufladungen" in german and "Abend 1: Aufladung EUR 50,00" in german
-    assert "„Anerkennen“. Er schreibt dem Gast EUR 50,00 gut." in german
-    assert "Elle crédite le client de EUR 50,00." in french
+    assert "Nach dem Abschluss sind EUR 250,00 auszahlbar." in german
+    assert "Après la clôture, le montant à verser est de EUR 250,00." in french
+
+
+def test_statement_has_the_verdict_then_the_reason_once_then_the_closing_and_then_the_terms(event):
+    event.deliver()
+    with running_office(event.home, shared=True) as laptop, laptop.paired("Hana", "help_desk") as desk:
+        page = desk.get(f"/wristbands?number={event.number}").text
+    parts = ["would pay EUR 200.00", "Up to EUR 50.00 more is held back", CAUSE, CHOICE, RESULT, "Payable with a valid"]
+    assert [page.count(part) for part in parts] == [1] * len(parts)
+    assert sorted(parts, key=page.index) == parts
+    assert "The organiser settles this" not in page
+
+
+@pytest.mark.parametrize(
+    ("failing", "shown"),
+    [("preview_guest", "Bank payout"), ("payout_fields", "Block lost wristband"), ("TapWording", "Or a top-up at")],
+)
+def test_page_names_an_error_and_shows_what_it_could_read(event, monkeypatch, failing, shown):
+    def fail(*arguments):
+        raise LocalError("the disk is unreadable")
+
+    monkeypatch.setattr(f"gateway.office.pages.cases.{failing}", fail)
+    event.deliver()
+    with running_office(event.home) as browser:
+        page = browser.get(f"/wristbands?number={event.number}").text
+    assert "disk is unreadable" in page and shown in page
 
 
 def test_credit_without_receipt_is_named_before_and_after_signing(event):
@@ -56,7 +84,7 @@ def test_credit_without_receipt_is_named_before_and_after_signing(event):
     address = f"/wristbands?number={event.number}"
     with running_office(event.home) as browser:
         page = browser.get(address).text
-        assert TWICE in page and "It credits the guest EUR 50.00." in page
+        assert TWICE in page and "After the closing, EUR 300.00 is payable." in page
         preview = browser.submit(browser.get("/closing"), "/closing/settle")
         assert TWICE in preview.text
         browser.confirm(preview)
