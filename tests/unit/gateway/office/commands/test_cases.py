@@ -165,10 +165,8 @@ def test_history_names_the_taps_that_resolve_disputes(scene, tmp_path, monkeypat
     assert "no tap after" in resolve("--keep", "Bar B", exit_code=2)
     text = resolve("--from", found)
     assert "Bar B, sale EUR 45.00" in text and f"'reissue {number}' moves its EUR 95.00" in text
-    assert (
-        "EUR 45.00 credited for purchases by someone else" in (text := run("history", number, office))
-        and "disputed" in text
-    )
+    text = " ".join(run("history", number, office).split())
+    assert "Credited by the organiser EUR 45.00" in text and "disputed" in text
     assert "has no proof" in run("export", number, office, "--out", tmp_path / "proof", exit_code=2)
     assert "no case or wristband" in run("history", "0000-0000", office, exit_code=2)
 
