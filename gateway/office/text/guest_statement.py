@@ -106,6 +106,8 @@ class StatementText(NamedTuple):
     rows: list[TermRow]
     other_items: Sequence[ClosingRow] = ()
     """The closing's rows that are the reason for no hold of this wristband."""
+    has_other_hold: bool = False
+    """True if the payment is stopped for a reason that none of the closing's rows is about."""
 
 
 def related_wristbands(holdings: Holdings, card: bytes) -> set[bytes]:
@@ -161,7 +163,9 @@ def word_statement(history: Fields, money: _Money, items: Sequence[ClosingRow] =
     for item in items:
         by_reason[next((reason for reason in reasons if reason in item.explains), None)].append(item)
     holds = [_word_hold(hold["amount_minor"], hold["reasons"], money, by_reason) for hold in all_holds]
-    return StatementText(_verdict(payout, money), remarks, holds, rows, by_reason[None])
+    explained = {reason for item in items for reason in item.explains}
+    has_other_hold = payout["hold"] is not None and not explained.issuperset(payout["hold"]["reasons"])
+    return StatementText(_verdict(payout, money), remarks, holds, rows, by_reason[None], has_other_hold)
 
 
 def _verdict(payout: Fields, money: _Money) -> str:

@@ -107,6 +107,7 @@ def test_organiser_gets_the_remedy_with_its_button(event, laptop):
 def test_no_english_is_left_for_the_help_desk(event, desk, language):
     translations = re.sub(r"\{\w+\}", " ", " ".join(shipped_catalogue(language).values()))
     text = " ".join(statement_on(desk, band, language) for band in event.bands.values())
+    text = re.sub(r"\b[0-9a-f]{4}-[0-9a-f-]{4,}", "", text)  # The numbers of wristbands and tickets.
     known, shown = (set(re.findall(r"[^\W\d_]{2,}", words.lower())) for words in (translations, text))
     assert shown - known <= {"eur", "beach", "entrance", "forest"}  # The last three are names of registers.
     assert "EUR 45,50" in text and not re.search(r"\d\.\d\d", text)

@@ -94,7 +94,7 @@ def test_preview_warns_of_a_dead_tills_payout_if_the_closing_asks_about_it(tmp_p
     with running_office(event.home) as browser:
         page = browser.get(f"/wristbands?number={event.number}")
         preview = browser.submit(page, RELEASE)
-    assert ("Reserved amounts: Leave open" in page.text) == is_asked
+    assert ("Reserved amounts: “Leave open”" in page.text) == is_asked
     assert ("may have paid this out in cash" in preview.text) == ("/closing#settle" in preview.links) == is_asked
 
 

@@ -172,7 +172,9 @@ def test_help_desk_finds_a_wristband_by_number_printed_code_or_ticket(event, tea
     for text in map(find, (event.number.upper(), event.printed_code.lower(), TICKET)):
         assert f"Wristband {event.number} Balance EUR 21.00" in text and "2 × Beer 0.4" in text
         assert "received, and not paid yet" in text and "Reimburse" not in text
-    assert re.search("is blocked.* on hold", find(event.cloned_number)) and "is blocked" not in find(event.number)
+    assert re.search(
+        "is blocked.* is held back.* not paid yet", find(event.cloned_number)
+    ) and "is blocked" not in find(event.number)
     lost, replacement = find(event.lost_number), find(event.replacement_number)
     assert f"replaced by {event.replacement_number}" in lost and "must claim with the new one" in lost
     assert f"It replaces {event.lost_number}" in replacement and "Claim: none" in replacement

@@ -7,6 +7,7 @@ from mesh.errors import LocalError
 from mesh.payments.entries.end import UnfinishedTap
 from mesh.payments.entries.kept_top_up import KeptTopUp
 from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.wristband_block import WristbandBlock
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.factory import Wristband
 from tests.support.night.logs import acknowledgements
@@ -14,7 +15,7 @@ from tests.support.office import running_office
 from tests.support.settlement.mishap import Mishap
 
 CAUSE = "Till, night 1: top-up EUR 50.00. Staff said that they kept the payment."
-CHOICE = "As things stand, the closing chooses: Interrupted top-ups and refunds: Accept"
+CHOICE = "As things stand, the closing chooses: Interrupted top-ups and refunds: “Accept”"
 RESULT = "After the closing, EUR 250.00 is payable"
 NO_CREDIT = "Give no credit without receipt"
 TWICE = "If that was for the same loss, the guest gets EUR 50.00 twice."
@@ -58,6 +59,14 @@ def test_statement_has_the_verdict_then_the_reason_once_then_the_closing_and_the
     assert [page.count(part) for part in parts] == [1] * len(parts)
     assert sorted(parts, key=page.index) == parts
     assert "The organiser settles this" not in page
+
+
+def test_amount_after_the_closing_is_no_promise_while_another_hold_remains(event):
+    event.office.append(Kind.WRISTBAND_BLOCK, WristbandBlock(event.guest.card, event.till.log.time_ms + 1).encode())
+    event.deliver()
+    with running_office(event.home) as browser:
+        page = browser.get(f"/wristbands?number={event.number}").text
+    assert "reported lost" in page and f"{RESULT}. A payout also waits for the other reason above." in page
 
 
 @pytest.mark.parametrize(
