@@ -30,10 +30,11 @@ EXPECTED = {
     "crew": ("The next payout run pays EUR 50.00.", "Posted balance 71.00 Unspent crew allowance, which is not paid"),
     "missing taps": (
         f"{NOTHING_NOW} EUR 38.50 is held back",
-        "taps have not arrived. This ends when that register syncs",
+        "taps have not arrived.",
+        "This ends when that register syncs",
         "Posted balance 45.50 Taps that have not synced -7.00 On hold -38.50 The next run pays 0.00",
     ),
-    "cloned": (f"{NOTHING_NOW} EUR 41.50 is held back", "open case. A manager must resolve the case"),
+    "cloned": (f"{NOTHING_NOW} EUR 41.50 is held back", "open case.", "A manager must resolve the case"),
     "lost": (f"{NOTHING_NOW} EUR 50.00 is held back", "reported lost", "must confirm the owner", "not paid yet"),
     "paid": (
         "The next payout run pays EUR 3.00. EUR 50.00 has been released to the bank.",
@@ -47,7 +48,8 @@ EXPECTED = {
     "replaced": (f"{NOTHING_NOW} The balance is paid through the replacement.", "Overdraft, counted as zero +4.50"),
     "replacement": (
         "The next payout run pays EUR 45.50. EUR 4.50 is held back",
-        "already spent with a previous wristband. A manager must resolve the case",
+        "already spent with a previous wristband.",
+        "A manager must resolve the case",
     ),
     "duplicate credit": (f"{NOTHING_NOW} EUR 80.00 is held back", "was loaded twice.", "Take it back"),
     "reserved": (f"{NOTHING_NOW} EUR 50.00 is held back", "reserved for an unfinished order"),

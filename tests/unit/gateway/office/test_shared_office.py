@@ -176,7 +176,7 @@ def test_help_desk_finds_a_wristband_by_number_printed_code_or_ticket(event, tea
         "is blocked.* is held back.* not paid yet", find(event.cloned_number)
     ) and "is blocked" not in find(event.number)
     lost, replacement = find(event.lost_number), find(event.replacement_number)
-    assert f"replaced by {event.replacement_number}" in lost and "must claim with the new one" in lost
+    assert f"replaced by {event.replacement_number}" in lost and "so a claim may be a finder's" in lost
     assert f"It replaces {event.lost_number}" in replacement and "Claim: none" in replacement
     assert "A till can load EUR 15.00" in find(UNUSED_TICKET)
     assert "its wristband is unused" in find(event.unused_code)
