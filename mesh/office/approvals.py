@@ -7,14 +7,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import LocalError
 from mesh.office.manager import open_manager
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.approval import Approval
 from mesh.payments.remedies import Refusal, ShowDevices
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.completeness import awaited_devices, measure_nights
 from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.ticket_tills import lost_tills
 from mesh.payments.views.wristbands.number import find_wristband
@@ -55,8 +57,21 @@ def _find_lost_till(
 
 def may_be_paid_out(holdings: Holdings, reserved: OpenApproval) -> bool:
     """Return True if a till may have paid it out in cash just before it died, having reserved the whole balance."""
+    return reserved.lost_till is not None and _fits_payout(holdings, reserved.approval)
+
+
+def awaits_payout(holdings: Holdings, reserved: OpenApproval) -> bool:
+    """Return True if `may_be_paid_out` would be true once its till is written off, which has not closed and synced."""
     approval = reserved.approval
-    if reserved.lost_till is None or approval.is_reissue:
+    if reserved.lost_till is not None or not _fits_payout(holdings, approval):
+        return False
+    awaited = awaited_devices(measure_nights(holdings, find_nights(holdings.views)))
+    devices = (progress.part.device for progress in awaited)
+    return any(Role.TILL in device.roles and key_id(device.log_key) == approval.device for device in devices)
+
+
+def _fits_payout(holdings: Holdings, approval: Approval) -> bool:
+    if approval.is_reissue:
         return False
     return assess_payable(holdings.views, approval.card, entry_reader(holdings)).amount_minor == approval.amount_minor
 

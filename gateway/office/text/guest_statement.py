@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, TypeAlias
 from gateway.office.text.cases_json import Fields
 from gateway.office.text.payouts import remedy_for
 from mesh.messages import _, capitalise, sentences, with_full_stop
+from mesh.office.closing.outcome import OPEN
 from mesh.office.closing.outcome import Outcome as ClosingRow
 from mesh.office.payouts.holds import BEYOND_BALANCE, REASON_TEXTS, ClaimHold, HeldBack, Outcome, Reason
 from mesh.office.payouts.planning import guest_statement
@@ -54,6 +55,9 @@ _AFTER_SYNC: Final = _("This ends when that register syncs, or when the organise
 _AFTER_BANK_CHECK: Final = _("The organiser must check which payouts the bank has made.")
 _AFTER_CHOICE: Final = _("The organiser must confirm the owner, and choose their claim.")
 _AFTER_NEW_CLAIM: Final = _("The guest must check their bank details, and claim again.")
+_IF_NOT_PAID_OUT: Final = _(
+    "That till is written off. The organiser must choose, under Settle open items, whether it paid this out in cash."
+)
 _IF_APPROVED: Final = _("It is paid only if the organiser approves it.")
 _NEXT_STEPS: Final[Mapping[Reason, str]] = {
     Hold.BLOCKED: _AFTER_CASE,
@@ -108,6 +112,8 @@ class StatementText(NamedTuple):
     """The closing's rows that are the reason for no hold of this wristband."""
     has_other_hold: bool = False
     """True if the payment is stopped for a reason that none of the closing's rows is about."""
+    stays_on_hold: bool = False
+    """True if the payment is stopped for a reason whose row the closing leaves open."""
 
 
 def related_wristbands(holdings: Holdings, card: bytes) -> set[bytes]:
@@ -124,6 +130,7 @@ def payout_fields(holdings: Holdings, card: bytes, claims: Iterable[StoredClaim]
         "terms": {term.value: amount_minor for term, amount_minor in statement.terms.items()},
         "hold": None if statement.hold is None else _hold_fields(statement.hold),
         "further_holds": [_hold_fields(held) for held in statement.further],
+        "may_be_paid_out": statement.hold is not None and statement.hold.may_be_paid_out,
         "is_donation": statement.claim is not None and statement.claim.payee is None,
         "knows_claims": claims is not None,
         "has_ledger": has_ledger(holdings.views),
@@ -148,7 +155,7 @@ def word_statement(history: Fields, money: _Money, items: Sequence[ClosingRow] =
         rows = [*_term_rows(history, history["terms"]), TermRow("Payable at most", amount_minor, is_sum=True)]
         holds = []
         if undecided_minor := -history["terms"].get(Term.UNDECIDED_CHARGE, 0):
-            holds.append(_word_hold(undecided_minor, [ClaimHold.UNDECIDED_CHARGE], money, {}))
+            holds.append(_word_hold(undecided_minor, [ClaimHold.UNDECIDED_CHARGE], money, {}, {}))
         return StatementText(verdict, remarks, holds, rows)
 
     terms = dict(payout["terms"])
@@ -162,10 +169,19 @@ def word_statement(history: Fields, money: _Money, items: Sequence[ClosingRow] =
     by_reason = defaultdict[str | None, list[ClosingRow]](list)
     for item in items:
         by_reason[next((reason for reason in reasons if reason in item.explains), None)].append(item)
-    holds = [_word_hold(hold["amount_minor"], hold["reasons"], money, by_reason) for hold in all_holds]
+    holds = [_word_hold(hold["amount_minor"], hold["reasons"], money, by_reason, payout) for hold in all_holds]
     explained = {reason for item in items for reason in item.explains}
-    has_other_hold = payout["hold"] is not None and not explained.issuperset(payout["hold"]["reasons"])
-    return StatementText(_verdict(payout, money), remarks, holds, rows, by_reason[None], has_other_hold)
+    left_open = {reason for item in items if item.chosen == OPEN for reason in item.explains}
+    stopping = payout["hold"]["reasons"] if payout["hold"] else ()
+    return StatementText(
+        _verdict(payout, money),
+        remarks,
+        holds,
+        rows,
+        other_items=by_reason[None],
+        has_other_hold=not explained.issuperset(stopping),
+        stays_on_hold=not left_open.isdisjoint(stopping),
+    )
 
 
 def _verdict(payout: Fields, money: _Money) -> str:
@@ -209,7 +225,11 @@ def _remarks(history: Fields, payout: Fields, money: _Money) -> Iterator[str]:
 
 
 def _word_hold(
-    amount_minor: int, reasons: Sequence[str], money: _Money, items: Mapping[str | None, Sequence[ClosingRow]]
+    amount_minor: int,
+    reasons: Sequence[str],
+    money: _Money,
+    items: Mapping[str | None, Sequence[ClosingRow]],
+    payout: Fields,
 ) -> HoldText:
     if not amount_minor:
         headline: str = _("On hold")
@@ -217,12 +237,14 @@ def _word_hold(
         headline = _("Up to {amount} more is held back").format(amount=money(amount_minor))
     else:
         headline = _("{amount} is held back").format(amount=money(amount_minor))
-    return HoldText(headline, [_word_reason(name, items.get(name, ())) for name in reasons])
+    return HoldText(headline, [_word_reason(name, items.get(name, ()), payout) for name in reasons])
 
 
-def _word_reason(name: str, items: Sequence[ClosingRow]) -> ReasonText:
+def _word_reason(name: str, items: Sequence[ClosingRow], payout: Fields) -> ReasonText:
     reason = _REASONS[name]
     cause = with_full_stop(capitalise(REASON_TEXTS[reason]))
+    if reason is Hold.RESERVED and payout["may_be_paid_out"]:
+        return ReasonText(cause, _IF_NOT_PAID_OUT, remedy_for(reason, may_be_paid_out=True), items)
     at_closing = "" if items else _AT_CLOSING  # The page goes on to say what the closing does with them.
     return ReasonText(cause, _NEXT_STEPS.get(reason, at_closing), remedy_for(reason), items)
 

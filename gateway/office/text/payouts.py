@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from pathlib import Path
@@ -102,6 +102,9 @@ _REMEDIES: Final[dict[Reason, str]] = {
     ClaimHold.ABOVE_LIMIT: "Sign a run with a higher limit.",
     ClaimHold.WITHDRAWN: "The next run pays the guest's current claim, if there is one.",
 }
+_CHOOSE_IF_PAID: Final = advise(
+    "That till is written off. Choose whether it paid this out in cash when you ", SettleDoubts(), "."
+)
 _HELD_SHOWN_MAX: Final = 50
 
 
@@ -116,12 +119,14 @@ def totals_lines(amounts: Iterable[tuple[PayoutMethod, int]], currency: Currency
     return format_table([(label, f"{count:,}", currency.format(total)) for label, count, total in rows], "<>")
 
 
-def describe_hold(reason: Reason) -> str:
-    return advise(capitalise(REASON_TEXTS[reason]), ". ", remedy_for(reason))
+def describe_hold(reason: Reason, *, may_be_paid_out: bool = False) -> str:
+    return advise(capitalise(REASON_TEXTS[reason]), ". ", remedy_for(reason, may_be_paid_out=may_be_paid_out))
 
 
-def remedy_for(reason: Reason) -> str:
+def remedy_for(reason: Reason, *, may_be_paid_out: bool = False) -> str:
     """Tell the organiser how to lift a hold."""
+    if reason is Hold.RESERVED and may_be_paid_out:
+        return _CHOOSE_IF_PAID
     return _REMEDIES.get(reason, _SETTLE)
 
 
@@ -129,9 +134,13 @@ def held_lines(title: str, held: Sequence[HeldBack], currency: Currency) -> list
     """List wristbands under each reason, with its remedy."""
     lines = []
     for reason in REASON_TEXTS:
-        if group := [one for one in held if reason in one.reasons]:
+        by_advice = defaultdict[str, list[HeldBack]](list)
+        for hold in held:
+            if reason in hold.reasons:
+                by_advice[describe_hold(reason, may_be_paid_out=hold.may_be_paid_out)].append(hold)
+        for advice, group in by_advice.items():
             rows = [(wristband_number(one.wristband), currency.format(one.amount_minor)) for one in group]
-            lines.append(advise("  ", describe_hold(reason)))
+            lines.append(advise("  ", advice))
             lines += (f"    {row}" for row in format_table(rows[:_HELD_SHOWN_MAX], "<>"))
             if (more := len(rows) - _HELD_SHOWN_MAX) > 0:
                 lines.append(advise(f"    and {more:,} more", option("; --json lists all")))
@@ -140,7 +149,12 @@ def held_lines(title: str, held: Sequence[HeldBack], currency: Currency) -> list
 
 
 def held_fields(held: HeldBack) -> Document:
-    return {**wristband_fields(held.wristband), "amount_minor": held.amount_minor, "reasons": list(held.reasons)}
+    return {
+        **wristband_fields(held.wristband),
+        "amount_minor": held.amount_minor,
+        "reasons": list(held.reasons),
+        "may_be_paid_out": held.may_be_paid_out,
+    }
 
 
 def plan_lines(plan: Plan) -> Iterator[str]:

@@ -17,8 +17,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from mesh.core.kinds import Kind
-from mesh.messages import _
-from mesh.office.approvals import find_open_approvals, may_be_paid_out
+from mesh.messages import _, sentences
+from mesh.office.approvals import awaits_payout, find_open_approvals, may_be_paid_out
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope, as_entries
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import event_config
@@ -62,6 +62,10 @@ def reservation_outcomes(holdings: Holdings, answers: Answers, only: Scope = Non
                 row = replace(row, entries=[*row.entries, *as_entries([payout])], guest_minor=payout.wristband_minor)
             elif row.chosen == OPEN:
                 row = replace(row, entries=())
+        elif awaits_payout(holdings, reserved):
+            # Only a wristband's page gets here, because the closing waits for that till. It must promise no release.
+            doubt = _("If that till is written off, the organiser must choose whether it paid this out in cash.")
+            row = replace(row, detail=sentences(row.detail, doubt), chosen=OPEN, entries=())
         yield row
 
 

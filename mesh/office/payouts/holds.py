@@ -10,6 +10,7 @@ from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from mesh.messages import _
+from mesh.office.approvals import find_open_approvals, may_be_paid_out
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.payee import find_fault
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim
@@ -105,6 +106,8 @@ class HeldBack:
     wristband: bytes
     amount_minor: int
     reasons: tuple[Reason, ...]
+    may_be_paid_out: bool = False
+    """True if a written-off till has reserved it, so that only the organiser's choice ends that hold."""
 
 
 class Outcome(StrEnum):
@@ -160,6 +163,7 @@ class HoldFinder:
     ) -> None:
         views = holdings.views
         self._cards = views.cards
+        self._holdings = holdings
         self._views = views
         self._assess = partial(assess_payable, views, read_entry=read_entry)
         self._claimed = claimed
@@ -215,11 +219,15 @@ class HoldFinder:
 
         hold = None
         if reasons and not _is_paid_in_full(payable):
-            hold = HeldBack(wristband, payable.amount_minor + moved_minor, tuple(reasons))
+            hold = HeldBack(wristband, payable.amount_minor + moved_minor, tuple(reasons), self._may_be_paid(wristband))
         # What a previous wristband leaves open is listed only under the guest's current one.
         previous_accounts = [] if payable.is_replaced else [old.replaced for old in previous.values()]
         claim = None if stored is None else stored.claim
         return GuestStatement(payable, claim, hold, self._further_amounts(payable, previous_accounts))
+
+    def _may_be_paid(self, wristband: bytes) -> bool:
+        found = find_open_approvals(self._views, only=[wristband])
+        return any(may_be_paid_out(self._holdings, reserved) for reserved in found)
 
     def _moved_minor(self, wristband: bytes) -> int:
         """Return what is unclaimed or has expired on the wristband's replacements."""

@@ -104,3 +104,28 @@ def test_revocation_offers_the_release(event):
     with running_office(event.home) as browser:
         preview = browser.submit(browser.get("/devices/remove?device=Till"), "/devices/revoke", keep="held")
     assert "/adjustments#reserved" in preview.links
+
+
+def test_page_promises_no_release_of_a_silent_tills_payout_and_then_asks_for_the_choice(tmp_path, monkeypatch):
+    monkeypatch.setattr("mesh.office.publishing._FIRST_S", 0)
+    event = Mishap(tmp_path)
+    reserve(event, (event.till, 200_00))
+    address = f"/wristbands?number={event.number}"
+    with running_office(event.home) as browser:
+        silent = browser.get(address).text
+    assert "If that till is written off, the organiser must choose" in silent and "Sync that till" in silent
+
+    event.office.append(Kind.SIGN_OFF, SignOff(SignOffType.LOST, event.till.serial, 1, {}, "").encode())
+    event.deliver()
+    event.claim()
+    with running_office(event.home, shared=True) as browser, browser.paired("Hal", "help_desk") as desk:
+        page = browser.get(address).text
+        assert "must choose, under Settle open items, whether it paid" in desk.get(address).text
+        preview = browser.submit(browser.get("/payouts"), "/payouts/run").text
+    for text in (silent, page):
+        assert "“Leave open” The payout stays on hold" in text and "Release it to" not in text
+        assert "is payable" not in text
+    history = tapmesh("cases", "history", event.number, event.home / "manager")
+    run = tapmesh("payouts", "run", "--venue", event.home)
+    for text in (page, preview, unwrap(history), unwrap(run)):
+        assert "Choose whether it paid this out in cash" in text and "Sync that till" not in text
