@@ -14,13 +14,17 @@ from mesh.office.closing.outcome import Outcome as ClosingRow
 from mesh.office.payouts.holds import BEYOND_BALANCE, REASON_TEXTS, ClaimHold, HeldBack, Outcome, Reason
 from mesh.office.payouts.planning import guest_statement
 from mesh.office.payouts.selection import StoredClaim
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP
 from mesh.payments.formatting.table import format_table
 from mesh.payments.remedies import advise
-from mesh.payments.views.night.holdings import Holdings, has_ledger
+from mesh.payments.views.adjusting.search import find_decided
+from mesh.payments.views.night.cases import HeldCases
+from mesh.payments.views.night.holdings import Holdings, entry_reader, has_ledger
 from mesh.payments.views.payable import Hold
+from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.movement_text import ACTIVITY_LABELS
 from mesh.payments.views.wristbands.payouts import PayoutState
-from mesh.payments.views.wristbands.replacements import current_replacements
+from mesh.payments.views.wristbands.replacements import current_replacements, with_predecessors
 from mesh.payments.views.wristbands.terms import Term
 
 _Money: TypeAlias = Callable[[int], str]
@@ -114,6 +118,8 @@ class StatementText(NamedTuple):
     """True if the payment is stopped for a reason that none of the closing's rows is about."""
     stays_on_hold: bool = False
     """True if the payment is stopped for a reason whose row the closing leaves open."""
+    notes: Sequence[str] = ()
+    """What the organiser has decided or postponed, if no term or hold shows it."""
 
 
 def related_wristbands(holdings: Holdings, card: bytes) -> set[bytes]:
@@ -124,6 +130,7 @@ def related_wristbands(holdings: Holdings, card: bytes) -> set[bytes]:
 def payout_fields(holdings: Holdings, card: bytes, claims: Iterable[StoredClaim] | None) -> Fields:
     """Describe what a run would do with a wristband now. `claims` is None if they are not known here."""
     statement = guest_statement(holdings, card, claims or ())
+    guests_cards = list(with_predecessors(holdings.views.cards, card))
     return {
         "outcome": statement.outcome.value,
         "amount_minor": sum(statement.terms.values()),
@@ -131,11 +138,23 @@ def payout_fields(holdings: Holdings, card: bytes, claims: Iterable[StoredClaim]
         "hold": None if statement.hold is None else _hold_fields(statement.hold),
         "further_holds": [_hold_fields(held) for held in statement.further],
         "may_be_paid_out": statement.hold is not None and statement.hold.may_be_paid_out,
+        "uncharged_minor": _uncharged_minor(holdings, guests_cards),
+        "undecided_reimbursement_minor": sum(unreimbursed_clones(HeldCases(holdings), guests_cards).values()),
         "is_donation": statement.claim is not None and statement.claim.payee is None,
         "knows_claims": claims is not None,
         "has_ledger": has_ledger(holdings.views),
         "has_event_ended": holdings.views.closes.last_night() is not None,
     }
+
+
+def _uncharged_minor(holdings: Holdings, cards: Iterable[bytes]) -> int:
+    """Return what rejected taps took from the chip. They post nothing, so no row of the history has their amount."""
+    decided = find_decided(holdings.views, entry_reader(holdings), only=cards)
+    return sum(
+        max(0, min(0, posted.wristband_minor) - taps.draft.wristband_minor)
+        for taps, posted in decided
+        if posted.gap != UNFINISHED_TOP_UP
+    )
 
 
 def _hold_fields(held: HeldBack) -> Fields:
@@ -181,6 +200,7 @@ def word_statement(history: Fields, money: _Money, items: Sequence[ClosingRow] =
         other_items=by_reason[None],
         has_other_hold=not explained.issuperset(stopping),
         stays_on_hold=not left_open.isdisjoint(stopping),
+        notes=list(_notes(payout, money)),
     )
 
 
@@ -193,7 +213,7 @@ def _verdict(payout: Fields, money: _Money) -> str:
         case Outcome.NEEDS_CLAIM:
             amount = money(-payout["terms"][Term.NEEDS_CLAIM])
             return _("With a valid claim, a payout run would pay {amount}.").format(amount=amount)
-        case Outcome.NOTHING_DUE if not payout["further_holds"]:
+        case Outcome.NOTHING_DUE if not (payout["further_holds"] or payout["undecided_reimbursement_minor"]):
             return _("There is nothing left to pay out.")
         case _:
             return _("A payout run would pay nothing now.")
@@ -222,6 +242,21 @@ def _remarks(history: Fields, payout: Fields, money: _Money) -> Iterator[str]:
         yield _("Payout runs begin after the event.")
     if not payout["knows_claims"]:
         yield _("Claims are not known here, and may change this.")
+
+
+def _notes(payout: Fields, money: _Money) -> Iterator[str]:
+    if amount_minor := payout["uncharged_minor"]:
+        text = _(
+            "The guest is not charged {amount} that was taken from the wristband, because the organiser rejected those "
+            "taps. That is the standard outcome if a stolen register could have made them."
+        )
+        yield text.format(amount=money(amount_minor))
+    if amount_minor := payout["undecided_reimbursement_minor"]:
+        text = _(
+            "The organiser has yet to decide whether to reimburse {amount} that someone else may have spent. If so, it "
+            "becomes payable too."
+        )
+        yield text.format(amount=money(amount_minor))
 
 
 def _word_hold(
@@ -272,6 +307,7 @@ def statement_lines(history: Fields, money: _Money) -> Iterator[str]:
     for hold in statement.holds:
         yield f"{hold.headline}:"
         yield from (advise("  ", reason.cause, " ", reason.remedy) for reason in hold.reasons)
+    yield from statement.notes
     yield ""
     rows = [(row.label if row.is_sum else f"  {row.label}", money(row.amount_minor)) for row in statement.rows]
     yield from format_table(rows, "<>")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -50,12 +51,13 @@ def draft_answer(source: CaseSource, question: Question, choice: str, config: Ve
     return _add_charge(source, question, choice, decision, config)
 
 
-def unreimbursed_clones(source: CaseSource) -> dict[bytes, int]:
+def unreimbursed_clones(source: CaseSource, only: Iterable[bytes] | None = None) -> dict[bytes, int]:
     """Return what each cloned wristband's guest would gain by a reimbursement that nobody has decided about."""
     config = source.document()
     if config is None:
         return {}
-    cloned = (card for card in source.disputed_wristbands() if _has_copies(source.account(card)))
+    candidates = source.disputed_wristbands() if only is None else only
+    cloned = (card for card in candidates if _has_copies(source.account(card)))
     return {card: gain_minor for card in cloned if (gain_minor := _reimbursable_minor(source, card, config)) > 0}
 
 

@@ -34,7 +34,12 @@ EXPECTED = {
         "This ends when that register syncs",
         "Posted balance 45.50 Taps that have not synced -7.00 On hold -38.50 The next run pays 0.00",
     ),
-    "cloned": (f"{NOTHING_NOW} EUR 41.50 is held back", "open case.", "A manager must resolve the case"),
+    "cloned": (
+        f"{NOTHING_NOW} EUR 41.50 is held back",
+        "open case.",
+        "A manager must resolve the case",
+        "yet to decide whether to reimburse",
+    ),
     "lost": (f"{NOTHING_NOW} EUR 50.00 is held back", "reported lost", "must confirm the owner", "not paid yet"),
     "paid": (
         "The next payout run pays EUR 3.00. EUR 50.00 has been released to the bank.",
