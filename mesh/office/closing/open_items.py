@@ -25,8 +25,8 @@ from mesh.messages import _
 from mesh.office.closing.cases import unreimbursed_after_blocks
 from mesh.office.closing.clocks import clock_row_id
 from mesh.office.closing.held_balances import reservation_id
-from mesh.office.closing.made_good import find_made_good
 from mesh.office.closing.untrusted_sales import withheld_sales
+from mesh.office.payouts.made_good import find_made_good
 from mesh.office.payouts.planning import event_config
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.gap_nights import has_changed_hands

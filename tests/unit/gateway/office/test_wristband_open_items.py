@@ -99,5 +99,10 @@ def test_credit_without_receipt_is_named_before_and_after_signing(event):
         browser.confirm(preview)
         page = browser.get(address).text
         assert TWICE in page and "As things stand" not in page
+        assert "the organiser can make one before the payout" in page
+        event.claim()
+        run = browser.submit(browser.get("/payouts"), "/payouts/run").text
+        assert f"Such credits in this run: 1, for EUR 50.00 ({event.number})." in run
+        assert "make a correction before you sign" in run and "families" not in run
         assert "made up for the same loss 50.00" in browser.get("/summary").text
     assert event.balance() == 300_00
