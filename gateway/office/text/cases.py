@@ -45,7 +45,7 @@ def list_lines(document: Fields, *, only_open: bool) -> Iterator[str]:
         (case["id"], _status(case), *map(money, _risk(case)), "; ".join(map(_first_tap, case["branches"])))
         for case in cases
     ]
-    yield from format_table([("Case", "Status", "At risk", "Lost", "Spent at"), *rows], "<<>><")
+    yield from format_table([("Case", "Status", "At risk", "Lost", "Used at"), *rows], "<<>><")
     total = Risk(*map(sum, zip(*map(_risk, cases), strict=True)))
     open_count = sum(case["resolution"] is None for case in cases)
     yield f"{open_count} open. Total: {total.describe(money)}. For details: tapmesh cases show CASE"

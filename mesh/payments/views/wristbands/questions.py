@@ -149,6 +149,8 @@ def _ask_about_clone(case: DoubleSpendCase) -> Question:
         for number, branch in enumerate(case.branches, start=1)
         if not branch.is_reissue
     }
+    if not case.conflict.is_clone:  # There is only one chip, and so no cheapest history to choose.
+        options[Choice.REIMBURSE] = "Someone else's: reimburse the disputed purchases, without cash payouts"
     was_refused = (
         case.decision is not None and case.decision.body.action is CaseAction.WRITE_OFF and not case.is_deferred
     )

@@ -3,13 +3,16 @@
 import re
 
 import pytest
+import trio
 
 from mesh.core.kinds import Kind
+from mesh.office.cases import record_answer
 from mesh.office.manager import append_entries, as_manager
 from mesh.payments.entries.wristband_block import WristbandBlock
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.office import OfficeUser
 from tests.support.office import running_office
+from tests.support.settlement.mishap import Mishap
 from tests.support.team_event import TeamEvent
 
 
@@ -46,3 +49,19 @@ def test_open_page_shows_a_block_without_a_reload(tmp_path, require_program):
         desk.see("Block lost wristband")
         laptop.submit(laptop.get(address), "/wristbands/block")
         desk.see("Blocked as lost since")
+
+
+def test_finders_case_has_no_clones_wording(tmp_path, monkeypatch):
+    monkeypatch.setattr("mesh.office.publishing._FIRST_S", 0)
+    event = Mishap(tmp_path)
+    blocked_ms = event.till.log.time_ms + 60_000
+    event.office.append(Kind.WRISTBAND_BLOCK, WristbandBlock(event.guest.card, blocked_ms).encode())
+    event.other.log.time_ms = blocked_ms + 3_600_000
+    event.guest.sell(event.other.log, 40_00)
+    event.deliver()
+    trio.run(record_answer, event.home, event.guest.card.hex(), "by-time", lambda planned: None)
+    with running_office(event.home) as laptop:
+        page, listed = laptop.get(f"/cases/show?case={event.number}"), laptop.get("/cases").text
+    assert "nothing spent" in page.text and "EUR 0.00 spent" not in page.text
+    assert "Someone else's: reimburse the disputed purchases" in page.text and 'value="reimburse"' in page.html
+    assert "cheapest" not in page.text and "Used at" in listed and "Spent at" not in listed
