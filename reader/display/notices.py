@@ -183,7 +183,7 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
     ),
     TapNotice.CONFIRM_CREDIT: NoticeStyle(
         _("Cancel if this credit is for that. Otherwise tap the wristband again."),
-        _("CREDIT TWICE?"),
+        _("PLEASE CHECK"),
         _("One moment, please."),
     ),
     TapNotice.QUEUE_ENDED: NoticeStyle(_("The allowances that were added remain valid."), _("QUEUE ENDED")),

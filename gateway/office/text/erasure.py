@@ -33,6 +33,10 @@ def preview_lines(erasure: Erasure) -> Iterator[str]:
 
 
 def erased_lines(erasure: Erasure) -> Iterator[str]:
+    if not erasure.claims:
+        yield "Nothing can be erased yet." if erasure.kept else "No stored claim matches, so nothing was erased."
+        yield from _unpaid_lines(erasure)
+        return
     summary = f"Erased {_describe_claims(erasure)}"
     yield f"{summary}, including unpaid ones." if erasure.unpaid else f"{summary}."
     yield from _unpaid_lines(erasure)

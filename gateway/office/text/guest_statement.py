@@ -33,7 +33,7 @@ _POSTED_LABELS: Final = {
     **{activity.name.lower(): label for activity, label in ACTIVITY_LABELS.items()},
     "top_up": _("Top-ups"),
     "purchase": _("Purchases"),
-    "refund": _("Refunds and returned deposits"),
+    "refund": _("Refunds, credits and returned deposits"),
     "moved_in": _("Moved from the previous wristband"),
     "bank_payout": _("Bank payouts and donations so far"),
 }
@@ -58,6 +58,7 @@ _AFTER_CASE: Final = _("A manager must resolve the case, at the latest when the 
 _AFTER_SYNC: Final = _("This ends when that register syncs, or when the organiser closes the event without it.")
 _AFTER_BANK_CHECK: Final = _("The organiser must check which payouts the bank has made.")
 _AFTER_CHOICE: Final = _("The organiser must confirm the owner, and choose their claim.")
+_AFTER_FIRST_CLAIM: Final = _("There is no claim yet. Once there is one, the organiser must confirm the owner.")
 _AFTER_NEW_CLAIM: Final = _("The guest must check their bank details, and claim again.")
 _IF_NOT_PAID_OUT: Final = _(
     "That till is written off. The organiser must choose, under Settle open items, whether it paid this out in cash."
@@ -141,6 +142,7 @@ def payout_fields(holdings: Holdings, card: bytes, claims: Iterable[StoredClaim]
         "uncharged_minor": _uncharged_minor(holdings, guests_cards),
         "undecided_reimbursement_minor": sum(unreimbursed_clones(HeldCases(holdings), guests_cards).values()),
         "is_donation": statement.claim is not None and statement.claim.payee is None,
+        "has_claim": statement.claim is not None,
         "knows_claims": claims is not None,
         "has_ledger": has_ledger(holdings.views),
         "has_event_ended": holdings.views.closes.last_night() is not None,
@@ -268,6 +270,8 @@ def _word_hold(
 ) -> HoldText:
     if not amount_minor:
         headline: str = _("On hold")
+    elif list(reasons) == [ClaimHold.EXPIRED]:
+        headline = _("{amount} has expired").format(amount=money(amount_minor))
     elif BEYOND_BALANCE.issuperset(reasons):
         headline = _("Up to {amount} more is held back").format(amount=money(amount_minor))
     else:
@@ -280,6 +284,9 @@ def _word_reason(name: str, items: Sequence[ClosingRow], payout: Fields) -> Reas
     cause = with_full_stop(capitalise(REASON_TEXTS[reason]))
     if reason is Hold.RESERVED and payout["may_be_paid_out"]:
         return ReasonText(cause, _IF_NOT_PAID_OUT, remedy_for(reason, may_be_paid_out=True), items)
+    awaits_owner = reason in {ClaimHold.LOST_WRISTBAND, ClaimHold.REPLACED_WRISTBAND}
+    if awaits_owner and payout["knows_claims"] and not payout["has_claim"]:
+        return ReasonText(cause, _AFTER_FIRST_CLAIM, _AFTER_FIRST_CLAIM, items)
     at_closing = "" if items else _AT_CLOSING  # The page goes on to say what the closing does with them.
     return ReasonText(cause, _NEXT_STEPS.get(reason, at_closing), remedy_for(reason), items)
 

@@ -20,7 +20,7 @@ ACTIVITY_LABELS: Final = {
     Activity.MOVED_IN: _("Moved from your previous wristband"),
     Activity.MOVED_OUT: _("Moved to a new wristband"),
     Activity.REIMBURSEMENT: _("Credited by the organiser"),
-    Reason.MISSING_TAPS: _("Transactions recovered from the wristband"),
+    Reason.MISSING_TAPS: _("Missing or interrupted transactions, added later"),
     Reason.UNTRUSTED_TAP: _("Transaction checked by the organiser"),
     Reason.PAID_BY_HAND: _("Paid out by the organiser"),
     Reason.EXPIRY: _("Unclaimed balance expired"),

@@ -46,10 +46,10 @@ EXPECTED = {
         "Correction by the organiser +3.00 Bank payouts and donations so far -50.00",
     ),
     "returned": (f"{NOTHING_NOW} EUR 50.00 is held back", "dropped the transfer. The guest must check their bank"),
-    "expired": (f"{NOTHING_NOW} Up to EUR 50.00 more is held back", "Unclaimed balance expired -50.00"),
+    "expired": (f"{NOTHING_NOW} EUR 50.00 has expired", "Unclaimed balance expired -50.00"),
     "corrected": ("The next payout run pays EUR 42.00.", "Correction by the organiser -8.00"),
     "unclaimed": ("With a valid claim, a payout run would pay EUR 50.00.", "Claim: none at the office"),
-    "lost and unclaimed": (f"{NOTHING_NOW} EUR 50.00 is held back", "must confirm the owner"),
+    "lost and unclaimed": (f"{NOTHING_NOW} EUR 50.00 is held back", "no claim yet", "must confirm the owner"),
     "replaced": (f"{NOTHING_NOW} The balance is paid through the replacement.", "Overdraft, counted as zero +4.50"),
     "replacement": (
         "The next payout run pays EUR 45.50. EUR 4.50 is held back",
@@ -108,6 +108,11 @@ def test_organiser_gets_the_remedy_with_its_button(event, laptop):
     assert "if its returns are genuine, change the limits. Change the limits" in statement_on(
         laptop, event.bands["excess return"]
     )
+
+
+def test_organiser_is_not_asked_to_choose_a_claim_that_does_not_exist(event, laptop):
+    claimed, unclaimed = (statement_on(laptop, event.bands[name]) for name in ("lost", "lost and unclaimed"))
+    assert "reject it" in claimed and "reject it" not in unclaimed
 
 
 @pytest.mark.parametrize("language", ["de", "fr"])

@@ -38,6 +38,7 @@ def test_page_keeps_an_unpaid_claim_unless_it_is_told_otherwise(ended):
         page = browser.get("/payouts")
         kept = browser.submit(page, "/payouts/erase")
         assert "Kept, because they are not paid: the claims for 1 wristband, EUR 37.00" in kept.text
+        assert "Nothing can be erased yet." in kept.text and "Erased" not in kept.text
         assert "out of range" in browser.submit(page, "/payouts/erase", paid_before="0001-01-01").text
         preview = browser.submit(page, "/payouts/erase", unpaid="on")
         assert "claimed but not paid: 1 wristband" in preview.text and ended.claims()

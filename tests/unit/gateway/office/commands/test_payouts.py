@@ -68,10 +68,10 @@ def test_competing_claims_are_held_until_one_is_chosen_and_can_be_erased_everywh
     (file,) = ended.venue.with_name("bank").glob("*.xml")
     assert b"Joerg Muessig" in file.read_bytes() and file.stat().st_mode & 0o077 == 0
     assert not any(IBAN.encode() in path.read_bytes() for path in ended.venue.rglob("*") if path.is_file())
-    assert "Erased 0 claims" in ended.run("erase", "--paid-before=2020-01-01")
+    assert "No stored claim matches" in ended.run("erase", "--paid-before=2020-01-01")
     claim_id = bytes.fromhex(ended.claims()["3000"]["claim"])
     assert "Erased 2 claims" in ended.run("erase", "--paid-before=2999-01-01")
-    assert "Erased 0 claims" in ended.run("erase", ended.number)
+    assert "No stored claim matches" in ended.run("erase", ended.number)
     assert not any(claim_id in path.read_bytes() for path in ended.venue.glob("claims.db*"))
     assert "lacks the bank details" in ended.export(code=2)
 
