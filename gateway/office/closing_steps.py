@@ -44,8 +44,8 @@ def _archive(state: ClosingState) -> Step:
         return Step(Status.DONE, "Every night is archived.")
     title = night_title(night.night, is_corrections=night.is_corrections)
     missing = f"The office has no up-to-date archive of {title}."
-    is_repeat = night.night in state.archived.figures
-    if is_repeat and state.last_night is not None and not state.has_finished_books:
+    can_wait = night.is_corrections or night.night in state.archived.figures
+    if can_wait and state.last_night is not None and not state.has_finished_books:
         # Each remaining step would outdate it again. The backup keeps those steps safe meanwhile.
         return Step(Status.WAITING, f"{missing} Make the last one after the steps above.", night.night)
     return Step(Status.AVAILABLE, missing, night.night)

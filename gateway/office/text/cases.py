@@ -108,6 +108,8 @@ def history_lines(history: Fields) -> Iterator[str]:
     money, number = _money_format(history), history["wristband"]
     yield f"Wristband {number}. Balance: {money(history['balance_minor'])}."
     yield from balance_notes(history, money)
+    if allowance_minor := history["crew_allowance_minor"]:  # Scripts may read this released sentence.
+        yield f"{money(allowance_minor)} of the balance is a crew allowance, which is never paid out."
     yield from statement_lines(history, money)
     rows = [_history_row(tap, money) for tap in history["taps"]]
     yield ""

@@ -56,7 +56,8 @@ def _unpaid_lines(erasure: Erasure) -> Iterator[str]:
         )
     if erasure.kept:
         kept = f"Kept, because they are not paid: the claims for {_describe_unpaid(erasure.kept, erasure.currency)}."
-        yield advise(kept, SignRun().offer(" Pay or reject them, and erase again."))
+        advice = " Each wristband's page says what it waits for. Once they are paid or rejected, erase again."
+        yield advise(kept, SignRun().offer(advice))
 
 
 def _describe_unpaid(due_minor: Mapping[bytes, int], currency: Currency) -> str:

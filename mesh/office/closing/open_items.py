@@ -89,7 +89,7 @@ RISK_LABELS: Final = {
     Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",
     Risk.BALANCE_SYNCS: "Lost tills' credits that look like balance syncs, if they were top-ups or refunds",
     Risk.CANCELLED_TAPS: "Recovered taps that include a cancelled one, if the guest was charged for it",
-    Risk.RESERVATIONS: "Released reservations, if a lost device used them",
+    Risk.RESERVATIONS: "Lost devices' reservations, if they were wrongly released or counted as paid out",
     Risk.REFUNDS: "Refunded purchases, if a lost till also voided them",
     Risk.MADE_GOOD: "Credited twice, if a credit without receipt made up for the same loss",
 }
