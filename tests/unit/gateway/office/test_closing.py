@@ -277,6 +277,7 @@ def test_corrections_are_not_called_a_further_night(event):
         browser.confirm(browser.submit(browser.get("/closing"), "/closing/archive"))
         closing = browser.get("/closing")
         assert "no up-to-date archive of the corrections" in closing.text
+        assert "Archive the nights Not yet" in closing.text, "paying the guest would outdate it again"
         assert "Archived the corrections" in browser.confirm(browser.submit(closing, "/closing/archive")).text
 
 

@@ -110,18 +110,6 @@ def test_last_archive_is_not_asked_for_while_the_books_will_still_change(event):
     assert (waiting["next"], waiting["statuses"]["archive"]) == (["guests"], "waiting")
 
 
-def test_corrections_wait_for_the_books_like_a_repeated_archive(event):
-    event.command("night", "end-event")
-    event.other.next_night()
-    event.guest.sell(event.other.log, 5_00)
-    heads = ((bar.log, bar.log.head_seq, 0) for bar in (event.till, event.other))
-    event.logs.append(acknowledgements(event.venue, *heads))
-    event.deliver()
-    tapmesh("night", "close", event.home, "--night", "1")
-    (step,) = (step for step in progress(event)["steps"] if step["step"] == "archive")
-    assert step["status"] == "waiting" and "archive of the corrections" in step["text"]
-
-
 @pytest.mark.parametrize(
     "commands",
     [
