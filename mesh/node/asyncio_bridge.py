@@ -8,12 +8,13 @@ from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
-from typing import Generic, TypeVar, TypeVarTuple
+from typing import Any, Generic, TypeVar, TypeVarTuple
 
 import outcome
 import trio
 
 from mesh.node.calls import Calls, Job, Lock, MakeCalls
+from mesh.node.task_graph import asyncio_task_awaits
 
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")
@@ -162,16 +163,26 @@ class _AsyncioCalls(Calls):
     def create_lock(self) -> Lock:
         return asyncio.Lock()
 
-    async def acquire_within(self, lock: Lock, seconds: float) -> bool:
-        try:
-            async with asyncio.timeout(seconds):
+    async def acquire_unless(self, lock: Lock, gives_up: Callable[[], bool], interval_s: float) -> None:
+        async def watch() -> None:
+            while True:
+                await asyncio.sleep(interval_s)
+                if gives_up():
+                    timeout.reschedule(0)
+                    return
+
+        async with asyncio.timeout(None) as timeout:
+            watcher = asyncio.create_task(watch())
+            try:
                 await lock.acquire()
-        except TimeoutError:
-            return False
-        return True
+            finally:
+                watcher.cancel()
 
     def current_task(self) -> object:
         return asyncio.current_task()
+
+    def awaits(self, task: Any, other: Any) -> bool:
+        return asyncio_task_awaits(task, other)
 
 
 class _NodeThread(threading.Thread, Generic[_Result]):

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Protocol, TypeAlias, TypeVar, TypeVarTuple
+from typing import Any, Protocol, TypeAlias, TypeVar, TypeVarTuple
 
 import trio
+
+from mesh.node.task_graph import trio_task_awaits
 
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")
@@ -93,14 +95,36 @@ class Calls:
         """Return a lock for the application's tasks."""
         return trio.Lock()
 
-    async def acquire_within(self, lock: Lock, seconds: float) -> bool:
-        """Acquire a lock from :meth:`create_lock`, or return False after a timeout."""
-        with trio.move_on_after(seconds) as scope:
-            await lock.acquire()
-        return not scope.cancelled_caught
+    async def acquire_unless(self, lock: Lock, gives_up: Callable[[], bool], interval_s: float) -> None:
+        """Wait for a lock from :meth:`create_lock`, and ask `gives_up` at intervals, without leaving the lock's queue.
+
+        Raises:
+            TimeoutError: It returned True.
+        """
+        waiting, watching = trio.CancelScope(), trio.CancelScope()
+
+        async def watch() -> None:
+            with watching:
+                while not waiting.cancel_called:
+                    await trio.sleep(interval_s)
+                    if not watching.cancel_called and gives_up():
+                        waiting.cancel()
+
+        trio.lowlevel.spawn_system_task(watch)  # The end of a nursery could raise while the lock is held.
+        try:
+            with waiting:
+                await lock.acquire()
+        finally:
+            watching.cancel()
+        if waiting.cancelled_caught:
+            raise TimeoutError
 
     def current_task(self) -> object:
         return trio.lowlevel.current_task()
+
+    def awaits(self, task: Any, other: Any) -> bool:
+        """Return True if one of the application's tasks is suspended until the other ends."""
+        return trio_task_awaits(task, other)
 
     @contextmanager
     def track(self) -> Iterator[None]:

@@ -62,6 +62,13 @@ def test_form_keeps_a_colleagues_edit_and_is_saved_once(tmp_path, stack):
     assert client.post("/", data={"body": ""}).status_code == HTTPStatus.BAD_REQUEST
     saved = load_form(client)
     assert (saved["body"], saved["tags"]) == ("The <gate> is shut.\r\nA bull is in field 3.\r\n", "urgent")
+    for tags, form in [(tags, load_form(client)) for tags in ("<yellow>", "red")]:
+        client.post("/", data=form | {"tags": tags})
+    client.post("/", data=load_form(client))  # An unchanged form resolves nothing.
+    shown = load_form(client)["tags"]
+    assert {shown, unescape(re.search("<b>(.*)</b>", client.get("/").text)[1])} == {"<yellow>", "red"}
+    client.post("/", data=load_form(client) | {"resolve": "on"})
+    assert (load_form(client)["tags"], "<b>" in client.get("/").text) == (shown, False)
     for _ in range(105):
         form = load_form(client)
         form["body"] += "x"

@@ -16,7 +16,7 @@ from tests.support.library import HOST, run_script, save_programs
 from tests.support.library_mesh import Mesh, carry
 from tests.support.paths import TREE
 from tests.support.prerequisites import unless_system
-from tests.support.releases import unpack
+from tests.support.releases import releases_since, unpack
 
 pytestmark = pytest.mark.full
 
@@ -59,6 +59,21 @@ async def main():
             root["body"] += sys.argv[2]
         await node.exchange("stick")
         print((dict(notes), notes.conflicts(), notes.waiting() + notes.rejected()))
+
+trio.run(main)
+"""
+CONFIRMING_MEMBER = """
+import trio
+from mesh.node import open_node
+
+async def main():
+    async with open_node("b", host="127.0.0.1") as node:
+        await node.exchange("stick")
+        notes = await node.document("notes")
+        async with notes.edit() as root:
+            root["patient"]["triage"] = root["patient"]["triage"]
+        await node.exchange("stick")
+        print((dict(notes), notes.conflicts()))
 
 trio.run(main)
 """
@@ -140,6 +155,26 @@ async def test_release_with_documents_reaches_the_same_ones(tmp_path):
         assert document["body"] == "The gate is shut.\nA bull is in field 3.\nDowngraded.\nGoodbye.\n"
         assert sorted(document["visits"]) == [47.1, 47.2]
         assert list(document.conflicts()) == [("position",)]
+
+
+@pytest.mark.parametrize("commit", releases_since("f3c1a74c"))
+async def test_release_agrees_on_a_confirmed_winner_and_an_undo_beside_it(tmp_path, commit):
+    environment = os.environ | {"PYTHONPATH": str(unpack(commit, tmp_path / "release"))}
+    mesh = Mesh(tmp_path, "abc")
+    async with mesh.open("a") as a, mesh.open("c") as c:
+        await put(a, patient={"triage": "red"})
+        await put(c, patient={"triage": "green"})
+        await exchange(mesh, a, c, a)
+        run(sys.executable, "-c", CONFIRMING_MEMBER, cwd=tmp_path, env=environment)
+        await exchange(mesh, a)
+        document = await notes(a)
+        expected = dict(document)
+        async with document.edit() as root:
+            root["patient"]["name"] = "typo"
+        assert await document.undo([document.history()[-1].entry]) == {}
+        await exchange(mesh, a)
+        released = run(sys.executable, "-c", CONFIRMING_MEMBER, cwd=tmp_path, env=environment, text=True)
+        assert ast.literal_eval(released) == (expected, {}) == (dict(document), document.conflicts())
 
 
 def test_manuals_notes_merge_on_two_machines(tmp_path, stack):

@@ -55,7 +55,7 @@ class Document(Mapping[str, Any]):
         self._stored: list[Entry] = []
         """The entries that arrive before it is open. They are merged at once, so that a snapshot can replace that."""
         self._stored_trust: dict[bytes, bool] = {}
-        self._lock = EditLock(name, calls)
+        self._lock = EditLock(name, calls, self._report_delay)
         self._spare_actors: dict[bytes, bytes] = {}
         """The actors that have edited old versions, each with its last change. An edit that has seen that change can
         continue as the actor, which matters because every further actor slows the document down."""
@@ -181,6 +181,10 @@ class Document(Mapping[str, Any]):
                 await self._catch_up()
             yield
 
+    def _report_delay(self, is_delayed: bool) -> None:
+        with suppress(trio.ClosedResourceError):
+            self._calls.run_sync(self._merger.report_delay, self._name, is_delayed)
+
     @asynccontextmanager
     async def _edit_current(self) -> AsyncIterator[Transaction]:
         try:
@@ -282,10 +286,14 @@ class Document(Mapping[str, Any]):
             VersionError: The version is malformed, unknown on this node, or revoked.
             ValueError: The edit, or one that it depends on, is missing or malformed.
         """
+        self._calls.require_open()
+        await self._calls.checkpoint()
         if isinstance(entry, Entry):
             heads = self._history.hashes_of(entry)
         else:
             heads = resolve_version(self._name, entry, self._history)
+        if all(head in self._history.graph.applied for head in heads):
+            return dict(extract(self._source, ObjType.Map, ROOT, heads))
         return dict(extract((await self._replay(heads)).automerge, ObjType.Map, ROOT))
 
     def save(self) -> bytes:

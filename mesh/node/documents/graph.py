@@ -10,6 +10,7 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import cache, partial
 from typing import Any, Final, NamedTuple
 
 from mesh.node.documents.changes import (
@@ -35,6 +36,10 @@ class Slot(NamedTuple):
     key: str | OperationId | None
     action: Action
     depth: int
+
+    @property
+    def is_container(self) -> bool:
+        return self.action in _MAKES
 
 
 _ROOT: Final = Slot(ORIGIN, None, Action.MAKE_MAP, 0)
@@ -103,7 +108,7 @@ class ChangeGraph:
                 slot = self._check(operation, added)
                 added.slots.append(distinct.setdefault(slot, slot))
         self._insert(added)
-        self._record_versions(added)
+        self.record_versions(added)
         return added
 
     def restore(self, change: Change, slots: list[Slot], root_keys: tuple[str, ...]) -> None:
@@ -166,6 +171,10 @@ class ChangeGraph:
         require(position and counter < changes[position - 1].next_op, "an operation is unknown")
         return changes[position - 1]
 
+    def slot_of(self, operation: OperationId) -> Slot:
+        source = self.change_of(operation)
+        return source.slots[operation[0] - source.change.start_op]
+
     def _find(self, operation: OperationId, seen_by: AppliedChange) -> Slot:
         if operation == ORIGIN:
             return _ROOT
@@ -190,35 +199,47 @@ class ChangeGraph:
             require(replaced.action not in (Action.DELETE, Action.MARK), "a predecessor has no value")
         return Slot(container, None if is_insert else key, action, parent.depth + 1)
 
-    def _record_versions(self, added: AppliedChange) -> None:
+    def record_versions(self, added: AppliedChange) -> None:
+        """Update `versions` with a change, after doing so for its ancestors."""
         edited = ORIGIN
         root_keys = set()
+        predecessors = cache(partial(_decode_predecessors, added.change))
         for counter, slot in enumerate(added.slots, added.change.start_op):
             if slot.container != edited:
                 edited = ancestor = slot.container
                 while ancestor != ORIGIN:
                     place = self._find(ancestor, added)
-                    self._record_version(place, ancestor, added, replaces=False)
+                    self._record_version(place, ancestor, added, replaced=[ancestor])
                     ancestor = place.container
                     if ancestor == ORIGIN:
                         root_keys.add(str(place.key))
             if slot.container == ORIGIN:
                 root_keys.add(str(slot.key))
-            self._record_version(slot, (counter, added.change.actor), added, replaces=True)
+            if slot.key is None:  # Nobody can replace an insertion without having seen it.
+                continue
+            replaced = list(self.versions[slot.container].get(slot.key, ()))
+            if slot.action is Action.DELETE:
+                # Automerge stores the assignment of a conflict's winning scalar as a deletion of its rivals only.
+                replaced = [value for value in replaced if self.slot_of(value).is_container or value in predecessors()]
+            self._record_version(slot, (counter, added.change.actor), added, replaced)
         added.root_keys = tuple(sorted(root_keys))
 
-    def _record_version(self, slot: Slot, value: OperationId, added: AppliedChange, *, replaces: bool) -> None:
-        if slot.key is None and replaces:  # Nobody can replace an insertion without having seen it.
-            return
+    def _record_version(
+        self, slot: Slot, value: OperationId, added: AppliedChange, replaced: list[OperationId]
+    ) -> None:
         key = value if slot.key is None else slot.key
         versions = self.versions[slot.container].setdefault(key, {})
-        for version in list(versions) if replaces else [value]:
+        for version in replaced:
             if unseen := [edit for edit in versions.pop(version, ()) if not added.has_seen(edit)]:
                 versions[version] = unseen
         if slot.action is not Action.DELETE:
             versions.setdefault(value, []).append(added)
         if not versions:
             del self.versions[slot.container][key]
+
+
+def _decode_predecessors(change: Change) -> set[OperationId]:
+    return {predecessor for operation in decode_operations(change) for predecessor in operation.predecessors}
 
 
 def _suits(operation: Operation, container: Action) -> bool:

@@ -4,16 +4,17 @@ A task that waits for a lock delays the edits that it has open. If the lock's ho
 through others, that is a cycle, and the task that would close it is refused.
 
 A task also inherits the open edits of the task that started it, which may be awaiting it, as with `gather` or a
-nursery. It may equally have left it running in the background. So a cycle through an inherited edit is refused only
-once it has lasted for `INHERITED_CYCLE_S`.
+nursery. It may equally have left it running in the background. So a cycle through an inherited edit is checked every
+`INHERITED_CYCLE_S`. It is refused if its blocks really await their tasks by then, and otherwise only reported.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from mesh.node.calls import Calls
@@ -34,13 +35,15 @@ _OPEN_EDITS: Final = ContextVar[tuple[_OpenEdit, ...]]("open_edits", default=())
 
 
 class EditLock:
-    """Use it in the application's thread."""
+    """Use it in the application's thread. `report` gets True while a slow block delays a task that it started."""
 
-    def __init__(self, name: str, calls: Calls) -> None:
+    def __init__(self, name: str, calls: Calls, report: Callable[[bool], None]) -> None:
         self.name = name
         self.holder: _OpenEdit | None = None
         self._calls = calls
         self._lock = calls.create_lock()
+        self._report = report
+        self._delayed: set[object] = set()
 
     @asynccontextmanager
     async def hold(self) -> AsyncIterator[None]:
@@ -67,31 +70,47 @@ class EditLock:
         self.holder = None
 
     async def _acquire(self, task: object) -> None:
-        if blocked := self._find_cycle(task, with_inherited=False):
+        if blocked := self._find_cycle(task, awaits=lambda *_: False):
             if blocked.lock is self:
                 raise RuntimeError(f"this task is already editing {self.name!r}; use the root of that edit")
             raise RuntimeError(
                 f"deadlock: this task is already editing {blocked.lock.name!r}, and the open edit of {self.name!r} is "
                 "waiting for that; edit one document after the other, or always nest them in the same order"
             )
-        while blocked := self._find_cycle(task, with_inherited=True):
-            if await self._calls.acquire_within(self._lock, INHERITED_CYCLE_S):
-                return
-            if self._find_cycle(task, with_inherited=True) is blocked:
-                raise RuntimeError(
-                    f"deadlock: this task, or one that started it, is already editing {blocked.lock.name!r}, and that "
-                    f"has blocked this edit of {self.name!r} for {INHERITED_CYCLE_S:g} s; end that edit first"
-                )
-        await self._lock.acquire()
+        if not (blocked := self._find_cycle(task, awaits=lambda *_: True)):
+            await self._lock.acquire()
+            return
+        try:
+            await self._calls.acquire_unless(self._lock, partial(self._check_delay, task), INHERITED_CYCLE_S)
+        except TimeoutError:
+            raise RuntimeError(
+                f"deadlock: this task, or one that started it, is already editing {blocked.lock.name!r}, and that "
+                f"edit's block awaits this edit of {self.name!r}; end that edit first"
+            ) from None
+        finally:
+            if task in self._delayed:
+                self._delayed.remove(task)
+                self._report(bool(self._delayed))
 
-    def _find_cycle(self, task: object, *, with_inherited: bool) -> _OpenEdit | None:
-        """Return an edit that waits for `task`, and that must end before this lock is released."""
+    def _check_delay(self, task: object) -> bool:
+        """Return True for a deadlock. Otherwise report the wait, since a block can also await a task unseen."""
+        if self._find_cycle(task, awaits=self._calls.awaits):
+            return True
+        self._delayed.add(task)
+        self._report(True)
+        return False
+
+    def _find_cycle(self, task: object, awaits: Callable[[object, object], bool]) -> _OpenEdit | None:
+        """Return an edit that waits for `task`, and that must end before this lock is released.
+
+        `awaits` tells whether an edit's task waits for one that has inherited it.
+        """
         locks = [self]
         for lock in locks:
             if (edit := lock.holder) is None:
                 continue
             for waiter, wanted in edit.waits.items():
-                if waiter is not edit.task and not with_inherited:
+                if waiter is not edit.task and not awaits(edit.task, waiter):
                     continue
                 if waiter is task:
                     return edit

@@ -34,6 +34,10 @@ _OMITS_EDITS: Final = (
     "some edits are not applied; if syncing does not help, list them with Document.waiting() and rejected(), "
     "and recover their values with as_of()"
 )
+_IS_DELAYED: Final = (
+    "an edit is still waiting for the block of another, within which its task was started; "
+    "if that block waits for the task, as through an event or a queue, this is a deadlock"
+)
 
 
 def _document_of(entry: Entry) -> str | None:
@@ -138,6 +142,13 @@ class DocumentMerger(MapMerger):
             self._host.errors.clear(f"document {name}")
         self._lacks_dependencies[name] = lacks_dependencies
         self._adjust_budgets()
+
+    def report_delay(self, name: str, is_delayed: bool) -> None:
+        self._host.calls.require_open()
+        if is_delayed:
+            self._host.errors.report(f"edits of {name}", _IS_DELAYED)
+        else:
+            self._host.errors.clear(f"edits of {name}")
 
     def _adjust_budgets(self) -> None:
         """Accept untrusted entries up to their quota while a dependency is missing. Its hash names no author."""

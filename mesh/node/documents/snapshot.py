@@ -31,8 +31,10 @@ from mesh.shell.system.files import replace_file
 from mesh.shell.system.garbage_collector import collection_paused
 
 DIRECTORY: Final = "documents.cache"
-_HEADER: Final = b"tapmesh document snapshot 1\n"
+_HEADER: Final = b"tapmesh document snapshot 2\n"
 """Raise the number whenever a field, its meaning or a rule about valid changes is altered."""
+_FIRST_HEADER: Final = b"tapmesh document snapshot 1\n"
+"""Its `versions` lack the values that were confirmed as a conflict's winner, so they are computed again."""
 _UNCACHED_CHANGES_MAX: Final = 200
 _UNCACHED_OPERATIONS_MAX: Final = 10_000
 
@@ -80,11 +82,11 @@ def _is_due(history: History) -> bool:
 def _try_to_load(path: Path, author: str, entries: Mapping[bytes, Entry]) -> tuple[History, set[bytes]] | None:
     try:
         with path.open("rb") as file:
-            header = file.read(len(_HEADER) + HASH_BYTES)
-            contents = file.read()
-        require(header == _HEADER + sha256(contents).digest(), "it is damaged, or from another release")
+            header, checksum, contents = file.read(len(_HEADER)), file.read(HASH_BYTES), file.read()
+        require(header in {_HEADER, _FIRST_HEADER}, "it is damaged, or from another release")
+        require(checksum == sha256(contents).digest(), "it is damaged")
         with collection_paused():
-            return _decode(contents, author, entries)
+            return _decode(contents, author, entries, has_versions=header == _HEADER)
     except FileNotFoundError:
         return None
     except (KeyboardInterrupt, SystemExit):
@@ -125,7 +127,9 @@ def _encode(history: History) -> bytes:
     )
 
 
-def _decode(contents: bytes, author: str, present: Mapping[bytes, Entry]) -> tuple[History, set[bytes]]:
+def _decode(
+    contents: bytes, author: str, present: Mapping[bytes, Entry], *, has_versions: bool
+) -> tuple[History, set[bytes]]:
     """Also return the ids of the entries that are not just applied changes, and that the history must receive again."""
     saved: Any = cbor2.loads(contents, immutable=True)
     index = EditIndex()
@@ -142,7 +146,12 @@ def _decode(contents: bytes, author: str, present: Mapping[bytes, Entry]) -> tup
         index.changes[digest] = change
         index.sources[digest] = set(sources)
     applied = list(graph.applied.values())
-    for container, key, value, edits in saved["versions"]:
-        graph.versions[container].setdefault(key, {})[value] = [applied[number] for number in edits]
     history = History.resume(author, index, graph, core.Document.load(saved["automerge"]))
+    if has_versions:
+        for container, key, value, edits in saved["versions"]:
+            graph.versions[container].setdefault(key, {})[value] = [applied[number] for number in edits]
+    else:
+        for record in applied:
+            graph.record_versions(record)
+        history.cached_changes = 0
     return history, set(saved["unsettled"])

@@ -20,15 +20,17 @@ from mesh.node.documents.drafts import MapDraft, TextDraft, Transaction
 from mesh.node.documents.history import History
 from mesh.node.documents.undo_model import Cell, Place, Replay, Value, items_after
 from mesh.node.documents.undo_plan import UndoPlan, encode_undo_message
-from mesh.node.documents.values import Path, Text, Whole
+from mesh.node.documents.undo_scope import Scope
+from mesh.node.documents.values import Path, Text, Whole, children_of, operation_id
 
 
 def write_undo(history: History, plan: UndoPlan) -> tuple[Change, dict[Path, list[Any]]]:
     """Add the undo to a separate history. Return the change to store, and the values for which there is no room."""
-    writer = _Writer(Replay(history.graph, plan))
+    scope = Scope(history.graph, plan)
     with closing(Transaction(history)) as transaction:
+        writer = _Writer(transaction, Replay(history.graph, plan, scope), scope)
         root = MapDraft(transaction, ROOT)
-        writer.repair_root(root, plan.root_keys)
+        writer.repair(root, ROOT, ())
         transaction.commit()
         if not history.pending:  # Later undos still need the message, and a change cannot be empty.
             unused = "undo"
@@ -49,15 +51,22 @@ class _Writer:
         originals: The id of each value that was copied into the document, in the order of writing.
     """
 
-    def __init__(self, replay: Replay) -> None:
+    def __init__(self, transaction: Transaction, replay: Replay, scope: Scope) -> None:
+        self._transaction = transaction
         self._replay = replay
+        self._scope = scope
         self.displaced: dict[Path, list[Any]] = {}
         self.originals: list[OperationId] = []
 
-    def repair_root(self, root: MapDraft, keys: set[str]) -> None:
-        for key in sorted(keys):
-            cell = self._replay.cell(ORIGIN, key)
-            self._repair_key(root, key, cell.place, cell, (key,))
+    def repair(self, draft: Any, handle: bytes, path: Path) -> None:
+        """Repair the scope's keys within a container that is shown."""
+        container = operation_id(handle)
+        for key in sorted(self._scope.keys[container]):
+            cell = self._replay.cell(container, key)
+            self._repair_key(draft, key, cell.place, cell, (*path, key))
+        for step, (_, child) in children_of(self._transaction.reader, handle).items():
+            if operation_id(child) in self._scope.ancestors:
+                self.repair(draft[step], child, (*path, step))
 
     def _choose(self, place: Place, cell: Cell | None, path: Path) -> list[Value]:
         """Return what belongs in a place: nothing, a scalar, or the containers to join, of which the last is the base.
@@ -70,18 +79,19 @@ class _Writer:
         stored = cell or place.cells[-1]
         # Values from joined maps have never replaced each other, and the order of those maps means nothing.
         latest = [value for value in survivors if not any(other.follows(value) for other in survivors)]
+        hidden = [value for value in survivors if any(other in survivors for other in value.hidden_by)]
         if stored.shown and stored.shown in latest:
             winner = stored.shown
-        elif stand_ins := [value for value in latest if value.is_stand_in]:
-            winner = stand_ins[-1]
         else:
-            winner = max(latest, key=lambda value: value.id)
+            candidates = [value for value in latest if value not in hidden] or latest
+            stand_ins = [value for value in candidates if value.is_stand_in]
+            winner = stand_ins[-1] if stand_ins else max(candidates, key=lambda value: value.id)
         joined = []
         for rival in survivors:
             is_current = rival in stored.current.values()
             if rival is winner or (is_current and cell and winner is cell.shown):  # That stays among the conflicts.
                 continue
-            if rival.action is winner.action and not is_current and self._can_extend(winner):
+            if rival.action is winner.action and not is_current and rival not in hidden and self._can_extend(winner):
                 joined.append(rival)
             else:
                 self.displaced.setdefault(path, []).append(self._copy([rival], path, []))
@@ -113,9 +123,16 @@ class _Writer:
         return Text("".join(items)) if base.action is Action.MAKE_TEXT else items
 
     def _repair_key(self, draft: MapDraft, key: str, place: Place, cell: Cell, path: Path) -> None:
-        if chosen := self._choose(place, cell, path):
+        shown = cell.shown
+        is_written = self._scope.is_written(path)
+        if not is_written and not (shown and shown.action is Action.MAKE_MAP and self._scope.leads_to_written(path)):
+            return
+        chosen = self._choose(place, cell, path)
+        if not is_written and shown and shown not in chosen[-1:] and self._replay.is_in_use(shown):
+            chosen = [shown]  # Edits that crossed an earlier undo are no reason to replace a whole map now.
+        if chosen:
             self._repair_value(draft, key, chosen, cell, path)
-        elif cell.shown:
+        elif shown:
             del draft[key]
 
     def _repair_value(self, parent: Any, key: str | int, chosen: list[Value], cell: Cell, path: Path) -> None:

@@ -7,14 +7,19 @@ counts as an edit to the original. So undoing edits one after another has the sa
 
 from __future__ import annotations
 
+from bisect import bisect, insort
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from dataclasses import dataclass, field, replace
+from operator import attrgetter
+from typing import Any, Final, TypeVar
 
 from mesh.node.documents.changes import ORIGIN, Action, Operation, OperationId, decode_operations, decode_values
 from mesh.node.documents.graph import AppliedChange, ChangeGraph
 from mesh.node.documents.undo_plan import UndoPlan, decode_originals
+from mesh.node.documents.undo_scope import Scope
+
+_ID: Final = attrgetter("id")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -23,6 +28,7 @@ class Value:
 
     Attributes:
         restored_by: The undos that copied it, unless they are undone.
+        hidden_by: The values that had won a conflict against it, when somebody replaced both.
     """
 
     id: OperationId
@@ -31,6 +37,7 @@ class Value:
     source: AppliedChange
     is_undone: bool
     restored_by: list[AppliedChange]
+    hidden_by: list[Value] = field(default_factory=list)
 
     @property
     def is_container(self) -> bool:
@@ -111,14 +118,14 @@ def items_after(start: _Item) -> Iterator[_Item]:
 
 
 class Replay:
-    """The places and cells under the plan's top-level keys.
+    """The places and cells within a scope.
 
     Attributes:
         places: By container, and key. A list or text has only its start, under ORIGIN.
         cells: By container, and key or item.
     """
 
-    def __init__(self, graph: ChangeGraph, plan: UndoPlan) -> None:
+    def __init__(self, graph: ChangeGraph, plan: UndoPlan, scope: Scope) -> None:
         self.places = defaultdict[OperationId, defaultdict[Any, Place]](lambda: defaultdict(Place))
         self.cells = defaultdict[OperationId, dict[Any, Cell]](dict)
         self._values: dict[OperationId, tuple[Value, Place]] = {}
@@ -127,18 +134,26 @@ class Replay:
         restored_by = defaultdict[OperationId, list[AppliedChange]](list)
         for digest, message in plan.undos.items():
             for copy, original in decode_originals(graph.applied[digest], message):
-                self._originals[copy] = original
+                self._originals[copy] = self._originals.get(original, original)
                 if digest not in plan.undone:
-                    restored_by[original].append(graph.applied[digest])
-        for digest, source in graph.applied.items():
-            if plan.root_keys.isdisjoint(source.root_keys):
-                continue
+                    restored_by[self._originals[copy]].append(graph.applied[digest])
+        written: list[tuple[Operation, Value]] = []
+        for source, counters in scope.select():
             change = source.change
-            is_undone = digest in plan.undone or digest in plan.undos
+            is_undone = change.hash in plan.undone or change.hash in plan.undos
             operations = zip(decode_operations(change), decode_values(change), strict=True)
             for counter, (operation, scalar) in enumerate(operations, change.start_op):
-                own_id = counter, change.actor
-                value = Value(own_id, operation.action, scalar, source, is_undone, restored_by.get(own_id, []))
+                if counter in counters:
+                    own_id = counter, change.actor
+                    value = Value(own_id, operation.action, scalar, source, is_undone, restored_by.get(own_id, []))
+                    written.append((operation, value))
+        self._winners = dict(_find_confirmations(written))
+        confirmed = {winner for deletion, winner in self._winners.items() if not deletion.is_undone}
+        for operation, value in written:
+            if value.id in confirmed:  # That is an assignment, so it stands whoever wrote the value first.
+                self._originals.pop(value.id, None)
+                self._record(operation, replace(value, is_undone=False))
+            else:
                 self._record(operation, value)
 
     def cell(self, container: OperationId, key: str | OperationId) -> Cell:
@@ -156,7 +171,7 @@ class Replay:
                 joined[key].deletions += place.deletions
                 joined[key].cells += place.cells
         for place in joined.values():
-            place.kept = _without_replaced(place.kept, place.deletions)
+            place.kept = [kept for kept in place.kept if not any(other.follows(kept) for other in place.deletions)]
         return joined
 
     def items(self, sequences: list[Value]) -> Iterator[Place]:
@@ -166,7 +181,10 @@ class Replay:
 
     def survivors(self, place: Place) -> list[Value]:
         """Return the kept values, except for the undone containers that nobody else has written into."""
-        return [value for value in place.kept if not value.is_undone or any(map(self.survivors, self._children(value)))]
+        return list(filter(self.is_in_use, place.kept))
+
+    def is_in_use(self, value: Value) -> bool:
+        return not value.is_undone or (value.is_container and any(map(self.survivors, self._children(value))))
 
     def _children(self, container: Value) -> Iterator[Place]:
         if container.action is Action.MAKE_MAP:
@@ -187,7 +205,12 @@ class Replay:
         for predecessor in operation.predecessors:
             if cell.current.pop(predecessor, None):
                 affected.add(self._values[predecessor][1])  # A copy's original may be in a joined map.
-        if value.action is Action.DELETE:
+        winner = self._values[self._winners[value]][0] if value in self._winners else None
+        replaced = [self._values[predecessor][0] for predecessor in operation.predecessors]
+        for rival in replaced:
+            if rival is not (shown := winner or replaced[-1]):
+                rival.hidden_by.append(shown)
+        if value.action is Action.DELETE and not winner:
             # Members that undo one edit while apart each restore an item. Deleting the duplicate keeps the item.
             if cell.has_duplicate:
                 return
@@ -195,7 +218,7 @@ class Replay:
                 cell.place.deletions.append(value)
         # Predecessors are not enough: whoever replaces an undone value also replaces the one that it had replaced.
         for place in affected:
-            place.kept = _without_replaced(place.kept, [value])
+            place.kept = [kept for kept in place.kept if kept is winner or not value.follows(kept)]
         if value.action not in (Action.DELETE, Action.MARK):
             cell.current[value.id] = original
             self._values[value.id] = original, home or cell.place
@@ -217,5 +240,23 @@ class Replay:
         return cell
 
 
-def _without_replaced(values: list[Value], replacements: list[Value]) -> list[Value]:
-    return [value for value in values if not any(replacement.follows(value) for replacement in replacements)]
+def _find_confirmations(written: list[tuple[Operation, Value]]) -> Iterator[tuple[Value, OperationId]]:
+    """Yield each deletion that spared a value which its author saw, with that value.
+
+    Automerge stores the assignment of a conflict's winning scalar so. The winner has a higher id than its rivals.
+    """
+    assigned = defaultdict[tuple[OperationId, Any], list[Value]](list)
+    replaced_by = defaultdict[OperationId, list[AppliedChange]](list)
+    for operation, value in written:
+        if operation.is_insert:
+            continue
+        for predecessor in operation.predecessors:
+            replaced_by[predecessor].append(value.source)
+        earlier = assigned[operation.container, operation.key]
+        if value.action is not Action.DELETE:
+            insort(earlier, value, key=_ID)
+            continue
+        has_seen = value.source.has_seen
+        for other in earlier[bisect(earlier, max(operation.predecessors), key=_ID) :]:
+            if has_seen(other.source) and not any(map(has_seen, replaced_by[other.id])):
+                yield value, other.id

@@ -31,13 +31,13 @@ class UndoPlan:
         edits: The ids of the edits that it undoes.
         undone: The hashes of all changes that count as undone afterwards.
         undos: The messages of the earlier, trusted undos, by hash.
-        root_keys: The top-level keys under which something may change.
+        affected: The hashes of the changes that it undoes, or brings back.
     """
 
     edits: set[bytes]
     undone: set[bytes]
     undos: dict[bytes, str]
-    root_keys: set[str]
+    affected: set[bytes]
 
 
 def plan_undo(history: History, entries: Iterable[Entry]) -> UndoPlan:
@@ -72,7 +72,10 @@ def plan_undo(history: History, entries: Iterable[Entry]) -> UndoPlan:
     listed = find_listed(selected)
     undone = find_changes(selected | listed)
     affected = undone ^ find_changes(find_listed(set()))
-    return UndoPlan(selected - listed, undone, undos, {key for digest in affected for key in applied[digest].root_keys})
+    if not any(applied[undo].has_seen(applied[digest]) for undo in undos for digest in affected):
+        # No undo has copied or allowed for these edits, so what earlier ones left is simply the state to return to.
+        return UndoPlan(selected - listed, affected, {}, affected)
+    return UndoPlan(selected - listed, undone, undos, affected)
 
 
 def encode_undo_message(edits: set[bytes], originals: list[OperationId]) -> str:

@@ -67,24 +67,25 @@ def operation_id(handle: bytes) -> OperationId:
     return reader.number(), actor
 
 
-def extract(source: Any, value: Any, handle: bytes) -> Any:
-    """Copy what `get` returned from a document or transaction of the binding."""
+def children_of(source: Any, handle: bytes) -> dict[Any, tuple[Any, bytes]]:
+    """Return what `get` does for each index of a list, or key of a map."""
+    keys = source.keys(handle) if source.object_type(handle) == ObjType.Map else range(source.length(handle))
+    return dict(zip(keys, source.values(handle), strict=True))
+
+
+def extract(source: Any, value: Any, handle: bytes, heads: list[bytes] | None = None) -> Any:
+    """Copy what `get` returned from a document or transaction of the binding, as it is now or was at `heads`."""
     if not isinstance(value, ObjType):
         return value[1]
     if value == ObjType.Text:
-        return Text(source.text(handle))
-    if value == ObjType.List:
-        return [extract(source, *item) for item in source.values(handle)]
-    return {key: extract(source, *item) for key, item in zip(source.keys(handle), source.values(handle), strict=True)}
+        return Text(source.text(handle, heads))
+    items = [extract(source, child, child_handle, heads) for child, child_handle in source.values(handle, heads)]
+    return items if value == ObjType.List else dict(zip(source.keys(handle, heads), items, strict=True))
 
 
 def find_conflicts(source: Any, graph: ChangeGraph, handle: bytes, path: Path) -> Iterator[tuple[Path, list[Any]]]:
     """Yield the hidden values within a map or list. A deleted list item has the index None."""
-    children: dict[Any, Any]
-    if source.object_type(handle) == ObjType.List:
-        children = dict(enumerate(source.values(handle)))
-    else:
-        children = {key: source.get(handle, key) for key in source.keys(handle)}
+    children = children_of(source, handle)
     visible = {operation_id(child): key for key, (_, child) in children.items()}
     hidden = defaultdict[Path, list[Any]](list)
     for key, versions in sorted(graph.versions.get(operation_id(handle), {}).items()):

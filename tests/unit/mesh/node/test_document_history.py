@@ -124,6 +124,13 @@ def test_members_converge_on_random_and_corrupted_changes(seeds):
     subprocess.run([sys.executable, "-m", "tests.support.document_fuzz", "0", str(seeds)], cwd=TREE, check=True)
 
 
+@pytest.mark.parametrize(
+    "undos", [pytest.param(200, marks=pytest.mark.full), pytest.param(2000, marks=pytest.mark.soak)]
+)
+def test_random_undos_change_only_what_their_edits_touched(undos):
+    subprocess.run([sys.executable, "-m", "tests.support.undo_fuzz", "0", str(undos)], cwd=TREE, check=True)
+
+
 def test_old_version_is_edited_like_an_offline_members_copy():
     member = History("a")
     _, first = put(member, key=1)

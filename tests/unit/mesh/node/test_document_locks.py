@@ -1,6 +1,7 @@
 """Nested edits end, under both event loops."""
 
 import asyncio
+import threading
 from functools import partial
 
 import pytest
@@ -8,7 +9,7 @@ import trio
 
 from mesh.node.documents import locks
 from tests.support.deadline import DEADLINE_S
-from tests.support.documents import mesh, notes, put, under_both_loops
+from tests.support.documents import add_line, mesh, notes, put, under_both_loops
 
 __all__ = ["mesh"]
 
@@ -139,28 +140,116 @@ async def test_edit_of_an_old_version_cannot_be_nested_in_its_document(mesh):
                 await put(a)
 
 
+async def await_in_group(coroutine):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(coroutine)
+
+
+async def await_with_wait(coroutine):
+    (task,), _ = await asyncio.wait([asyncio.create_task(coroutine)])
+    task.result()
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        asyncio.create_task,
+        asyncio.shield,
+        await_in_group,
+        await_with_wait,
+        lambda coroutine: asyncio.create_task(asyncio.wait_for(asyncio.gather(coroutine), DEADLINE_S)),
+    ],
+    ids=["directly", "shield", "task group", "wait", "through another task"],
+)
+def test_each_way_of_awaiting_a_task_is_a_deadlock(mesh, monkeypatch, start):
+    async def main():
+        async with asyncio.timeout(DEADLINE_S), mesh.open("a") as a, (await notes(a)).edit():
+            with pytest.RaisesGroup(pytest.RaisesExc(RuntimeError, match="deadlock"), allow_unwrapped=True):
+                await start(put(a, child=1))
+
+    monkeypatch.setattr(locks, "INHERITED_CYCLE_S", 0.01)
+    asyncio.run(main())
+
+
+def open_group():
+    return trio.open_nursery() if trio.lowlevel.in_trio_task() else asyncio.TaskGroup()
+
+
+async def start_delayed(group, document, function):
+    """Start a task, and return once its wait has been reported."""
+    reported = new_event()
+    lock, known = document._lock, len(document._lock._delayed)
+
+    def report(is_delayed):
+        document._report_delay(is_delayed)
+        if len(lock._delayed) > known:
+            reported.set()
+
+    lock._report = report
+    group.start_soon(function) if trio.lowlevel.in_trio_task() else group.create_task(function())
+    await reported.wait()
+
+
+@under_both_loops
+def test_tasks_of_a_slow_edit_are_reported_and_keep_their_order(mesh, run, monkeypatch, caplog):
+    async def main():
+        async with mesh.open("a") as a:
+            document = await notes(a)
+            async with open_group() as group, document.edit():
+                for line in range(4):
+                    await start_delayed(group, document, partial(add_line, a, line))
+                assert "still waiting" in a.status().errors["edits of notes"]
+            assert document == {"days": {"monday": [0, 1, 2, 3]}}
+            assert not a.status().errors
+
+    monkeypatch.setattr(locks, "INHERITED_CYCLE_S", 0.01)
+    run(main)
+    assert caplog.text.count("edits of notes: an edit is still waiting") == 1
+
+
+@under_both_loops
+def test_slow_edit_that_later_awaits_its_task_is_a_deadlock(mesh, run, monkeypatch):
+    async def main():
+        async with mesh.open("a") as a:
+            document = await notes(a)
+            async with document.edit() as root:
+                with pytest.RaisesGroup(pytest.RaisesExc(RuntimeError, match="deadlock")):
+                    async with open_group() as group:
+                        await start_delayed(group, document, partial(put, a, child=1))
+                root["parent"] = 1
+            assert (document, a.status().errors) == ({"parent": 1}, {})
+
+    monkeypatch.setattr(locks, "INHERITED_CYCLE_S", 0.01)
+    run(main)
+
+
 def test_background_task_is_not_refused_while_the_edit_is_only_being_stored(mesh, monkeypatch):
     async def main():
         async with asyncio.timeout(DEADLINE_S), mesh.open("a") as a:
             document = await notes(a)
-            is_stored = asyncio.Event()
+            is_checked = threading.Event()
 
-            async def time_out_while_storing(lock, seconds):
-                await is_stored.wait()
-                return False
+            def report(is_delayed):
+                if document._lock.holder is None:
+                    is_checked.set()
 
-            def append_after_the_timeout(*arguments):
-                loop.call_soon_threadsafe(is_stored.set)
-                return append(*arguments)
+            async def append_after_a_check(*arguments):
+                assert await trio.to_thread.run_sync(is_checked.wait, DEADLINE_S)
+                await append(*arguments)
 
-            loop, append = asyncio.get_running_loop(), document._merger.append
-            monkeypatch.setattr(type(document._calls), "acquire_within", staticmethod(time_out_while_storing))
-            monkeypatch.setattr(document._merger, "append", append_after_the_timeout)
+            async def edit_in_background():
+                async with document.edit() as root:
+                    root["background"] = 1
+
+            append = document._merger.append
+            monkeypatch.setattr(document._lock, "_report", report)
+            monkeypatch.setattr(document._merger, "append", append_after_a_check)
             async with document.edit() as root:
-                background = asyncio.create_task(put(a, background=1))
+                background = asyncio.create_task(edit_in_background())
                 await asyncio.sleep(0)
                 root["parent"] = 1
             await background
             assert document == {"parent": 1, "background": 1}
 
+    monkeypatch.setattr(locks, "INHERITED_CYCLE_S", 0.01)
     asyncio.run(main())

@@ -6,8 +6,9 @@ from random import Random
 import pytest
 
 from mesh.node import Text, Whole
-from mesh.node.documents import drafts
+from mesh.node.documents import drafts, snapshot, undo_model
 from mesh.node.documents import undo as undo_module
+from mesh.node.documents.changes import decode_values
 from mesh.node.documents.undo_plan import encode_undo_message
 from tests.support.documents import exchange, merge, mesh, notes, put, under_both_loops
 from tests.support.library_mesh import carry
@@ -295,6 +296,91 @@ async def test_later_undo_keeps_an_item_whose_duplicate_was_deleted(mesh):
         await edit(a, lambda root: root["tasks"].pop())
         await document.undo([await edit_and_get_entry(a, lambda root: root["tasks"].append("typo"))])
         assert document["tasks"] == ["pegs"]
+
+
+async def confirm(node):
+    await edit(node, lambda root: root["patient"].update(triage=root["patient"]["triage"]))
+
+
+async def set_triage(node, triage):
+    return await edit_and_get_entry(node, lambda root: root["patient"].update(triage=triage))
+
+
+async def test_confirmed_winner_survives_the_undo_of_any_other_edit(mesh):
+    async with members(mesh, patient={"triage": "green"}) as (a, b, c):
+        rivals = [await set_triage(a, "red"), await set_triage(b, "yellow")]
+        document = await merge(a, b, c)
+        expected = dict(document)
+        await confirm(a)
+        for entry in await set_triage(a, "typo"), *rivals:
+            assert await document.undo([entry]) == {}
+            assert (await merge(a, b), document.conflicts()) == (expected, {})
+
+
+@pytest.mark.parametrize("confirmation_first", [True, False])
+async def test_undo_of_an_edit_that_crossed_a_confirmation_restores_the_winner(mesh, confirmation_first):
+    async with members(mesh, patient={"triage": "green"}) as (a, b, thief):
+        await set_triage(a, "red")
+        await set_triage(b, "yellow")
+        expected = dict(await merge(a, b, thief))
+        await confirm(b)
+        await set_triage(thief, "black")
+        for node in (b, thief) if confirmation_first else (thief, b):
+            await carry(node, a)
+        assert await undo_thief(a) == {}
+        assert await notes(a) == expected
+
+
+async def test_rival_that_a_thiefs_confirmation_discarded_is_returned(mesh):
+    async with members(mesh, patient={"triage": "green"}) as (a, b, thief):
+        await set_triage(a, "red")
+        await set_triage(b, "yellow")
+        document = await merge(a, b, thief)
+        contents, conflicts = dict(document), document.conflicts()
+        await confirm(thief)
+        await carry(thief, a)
+        await put(a, seen=True)
+        await mesh.authority.revoke("c", a, keep=[])
+        assert await document.undo(document.to_review()) == conflicts != {}
+        assert document == contents | {"seen": True}
+
+
+async def test_confirmed_winner_stays_a_conflict_after_a_revocation_and_with_an_older_snapshot(mesh, monkeypatch):
+    async with members(mesh, patient={"triage": "green"}) as (a, b, c):
+        await put(c, raises=1, the=2, counter=3)
+        for node, triage in (a, "red"), (b, "yellow"), (c, "black"):
+            await set_triage(node, triage)
+        expected = {("patient", "triage"): [(await merge(a, b))["patient"]["triage"]]}
+        await confirm(a)
+        await put(b, stolen=True)
+        document = await merge(a, b, c)
+        assert (document["patient"], document.conflicts()) == ({"triage": "black"}, expected)
+        *kept, _ = (edit.entry for edit in document.history() if edit.author == "b")
+        await mesh.authority.revoke("b", a, keep=kept)
+        assert ("stolen" in document, document.conflicts()) == (False, expected)
+    async with mesh.open("c") as c:
+        (await notes(c))._history.graph.versions.clear()
+        monkeypatch.setattr(snapshot, "_UNCACHED_CHANGES_MAX", 0)
+        monkeypatch.setattr(snapshot, "_HEADER", snapshot._FIRST_HEADER)
+    monkeypatch.undo()
+    assert snapshot.path_of(mesh.directory / "c", "notes").exists()
+    async with mesh.open("c") as c:
+        assert (await notes(c)).conflicts() == expected
+
+
+@pytest.mark.parametrize("kind", [dict, list])
+async def test_undo_decodes_only_the_changes_that_wrote_where_its_edit_did(mesh, monkeypatch, kind):
+    async with mesh.open("a") as a:
+        records = [{"notes": Text()} for _ in range(20)]
+        keys = list(map(str, range(20))) if kind is dict else range(20)
+        await put(a, records=Whole(dict(zip(keys, records, strict=True)) if kind is dict else records))
+        entries = [await edit_and_get_entry(a, lambda root, k=k: root["records"][k]["notes"].append("x")) for k in keys]
+        decoded = []
+        monkeypatch.setattr(undo_model, "decode_values", lambda change: decoded.append(1) or decode_values(change))
+        document = await notes(a)
+        await document.undo([entries[7]])
+        assert [key for key in keys if not document["records"][key]["notes"]] == [keys[7]]
+        assert len(decoded) == 2
 
 
 async def test_adjacent_items_are_restored_with_one_splice(mesh, monkeypatch):

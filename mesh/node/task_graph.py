@@ -1,0 +1,39 @@
+"""Tells whether a task is suspended until another one ends. Neither trio nor asyncio has a public call for that."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from collections.abc import Iterator
+from typing import Any
+
+import trio
+
+
+def trio_task_awaits(task: trio.lowlevel.Task, other: trio.lowlevel.Task) -> bool:
+    """Return True if `task` waits for `other` at the end of a nursery, perhaps through other tasks."""
+    nursery = other.parent_nursery
+    if nursery is None or not nursery._parent_waiting_in_aexit:  # noqa: SLF001
+        return False
+    return nursery.parent_task is task or trio_task_awaits(task, nursery.parent_task)
+
+
+def asyncio_task_awaits(task: asyncio.Future[Any], other: asyncio.Future[Any]) -> bool:
+    """Return True if the end of `other` would wake `task`, perhaps through other tasks."""
+    futures = [other]
+    for future in futures:
+        futures += set(_woken_by(future)).difference(futures)
+    return task in futures
+
+
+def _woken_by(future: asyncio.Future[Any]) -> Iterator[asyncio.Future[Any]]:
+    for callback, _ in future._callbacks or ():  # noqa: SLF001
+        owner = getattr(callback, "__self__", None)
+        if isinstance(owner, asyncio.Task):
+            yield owner
+        # The callbacks of `wait_for`, `gather`, `wait` and `shield` hold a plain future, or their task group does.
+        closure = gc.get_referents(*getattr(callback, "__closure__", None) or ())
+        for held in (owner, *getattr(callback, "args", ()), *closure):
+            waiter = getattr(held, "_on_completed_fut", held)
+            if isinstance(waiter, asyncio.Future) and not isinstance(waiter, asyncio.Task):
+                yield waiter
