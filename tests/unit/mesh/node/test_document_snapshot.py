@@ -180,4 +180,4 @@ def test_format_is_altered_only_with_its_number(monkeypatch):
     monkeypatch.setattr(os, "urandom", bytes)
     entries = [replace(entry, id=bytes([number]) * 32) for number, entry in enumerate(write_notes())]
     contents = snapshot._encode(deliver(History("b"), *entries))
-    assert (snapshot._HEADER[-2:], sha256(contents).hexdigest()[:16]) == (b"1\n", "f23f4a25179d3e3b")
+    assert (snapshot._HEADER[-2:], sha256(contents).hexdigest()[:16]) == (b"2\n", "f23f4a25179d3e3b")
