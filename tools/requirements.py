@@ -1,7 +1,7 @@
 """`make requirements`: trace each requirement in tests/requirements.md to its tests and measurements.
 
 Tests are linked by `@pytest.mark.proves("S1.7")`, and measurements by the document's last column. The exit code is 1 if
-an implemented requirement has neither, a marker names an unknown requirement, or a measurement file is missing. Tests
+a requirement has neither, a marker names an unknown requirement, or a measurement file is missing. Tests
 marked `skip` or `xfail` are ignored. Tests are only collected; `make test` and `make test-full` run them.
 """
 
@@ -13,7 +13,6 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import redirect_stdout
 from dataclasses import dataclass, field
-from enum import Enum
 from io import StringIO
 from pathlib import Path
 from typing import Final
@@ -23,15 +22,10 @@ import pytest
 TREE: Final = Path(__file__).resolve().parent.parent
 DOCUMENT: Final = "tests/requirements.md"
 REQUIREMENT_ID: Final = re.compile(r"(?:M|B|C|S\d\.)\d+")
-COLUMNS: Final = 4
+COLUMNS: Final = 3
 
 # Test node ids without parameters, by requirement id.
 Proofs = Mapping[str, Sequence[str]]
-
-
-class RequirementStatus(Enum):
-    IMPLEMENTED = "implemented"
-    NOT_YET = "not yet"
 
 
 class TraceabilityError(Exception):
@@ -43,7 +37,6 @@ class Requirement:
     """A table row. `identity` is an id such as `S1.7`, and `measurements` are paths relative to the tree."""
 
     identity: str
-    status: RequirementStatus
     statement: str
     measurements: tuple[str, ...] = ()
 
@@ -56,17 +49,11 @@ def parse(document: str) -> list[Requirement]:
         if not row.startswith("|") or cells[0] in {"line", "---"}:
             continue
         if len(cells) != COLUMNS or not REQUIREMENT_ID.fullmatch(cells[0]):
-            raise TraceabilityError(f"{DOCUMENT}:{number}: a row is `| line | status | statement | measured by |`")
-        identity, status, statement, measured = cells
+            raise TraceabilityError(f"{DOCUMENT}:{number}: a row is `| line | statement | measured by |`")
+        identity, statement, measured = cells
         if identity in lines:
             raise TraceabilityError(f"{DOCUMENT}:{number}: {identity} is listed twice")
-        if status not in {known.value for known in RequirementStatus}:
-            raise TraceabilityError(
-                f"{DOCUMENT}:{number}: the status of {identity} is '{status}', not 'implemented' or 'not yet'"
-            )
-        lines[identity] = Requirement(
-            identity, RequirementStatus(status), statement, tuple(measured.replace(",", " ").split())
-        )
+        lines[identity] = Requirement(identity, statement, tuple(measured.replace(",", " ").split()))
     return list(lines.values())
 
 
@@ -85,23 +72,19 @@ def find_problems(lines: Sequence[Requirement], proofs: Proofs, tree: Path) -> l
             for path in line.measurements
             if not (tree / path).is_file()
         ]
-        if line.status is RequirementStatus.IMPLEMENTED and not line.measurements and not proofs.get(line.identity):
-            problems.append(f"{line.identity} is marked implemented, and nothing proves it: {line.statement}")
+        if not line.measurements and not proofs.get(line.identity):
+            problems.append(f"{line.identity} has no test or measurement: {line.statement}")
     return problems
 
 
 def format_report(lines: Sequence[Requirement], proofs: Proofs) -> str:
-    """Format each requirement with its tests and measurements, followed by totals."""
+    """Format each requirement with its tests and measurements."""
     rows = []
     for line in lines:
-        rows.append(f"{line.identity:<6}{line.status.value:<13}{line.statement}")
+        rows.append(f"{line.identity:<6}{line.statement}")
         for test, cases in Counter(proofs.get(line.identity, ())).items():
-            rows.append(f"{'':<19}{test}" + (f" ({cases} cases)" if cases > 1 else ""))
-        rows += [f"{'':<19}measured: {path}" for path in line.measurements]
-    implemented = sum(line.status is RequirementStatus.IMPLEMENTED for line in lines)
-    tested = sum(line.status is RequirementStatus.NOT_YET and bool(proofs.get(line.identity)) for line in lines)
-    rows.append("")
-    rows.append(f"{implemented} of {len(lines)} lines are implemented; of the rest, {tested} have a test already.")
+            rows.append(f"{'':<6}{test}" + (f" ({cases} cases)" if cases > 1 else ""))
+        rows += [f"{'':<6}measured: {path}" for path in line.measurements]
     return "\n".join(rows)
 
 

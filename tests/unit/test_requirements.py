@@ -10,7 +10,6 @@ from tools.requirements import (
     DOCUMENT,
     TREE,
     Requirement,
-    RequirementStatus,
     TraceabilityError,
     collect,
     find_problems,
@@ -21,29 +20,29 @@ from tools.requirements import (
 DOCUMENT_OF_TWO = """
 # Requirements
 
-| line | status | statement | measured by |
-|---|---|---|---|
-| S1.1 | implemented | A tap clears with no network. | |
-| S1.2 | not yet | Local authorisation takes well under 100 ms. | experiments/002/result.json |
+| line | statement | measured by |
+|---|---|---|
+| S1.1 | A tap clears with no network. | |
+| S1.2 | Local authorisation takes well under 100 ms. | experiments/002/result.json |
 """
 
-IMPLEMENTED = Requirement("S1.1", RequirementStatus.IMPLEMENTED, "A tap clears with no network.")
-NOT_YET = Requirement("S1.2", RequirementStatus.NOT_YET, "Local authorisation takes well under 100 ms.")
+CLEARS = Requirement("S1.1", "A tap clears with no network.")
+IS_FAST = Requirement("S1.2", "Local authorisation takes well under 100 ms.")
 
 
-def test_document_is_read_as_lines_with_status_and_measurements() -> None:
+def test_document_is_read_as_lines_with_measurements() -> None:
     first, second = parse(DOCUMENT_OF_TWO)
-    assert first == IMPLEMENTED
-    assert second == Requirement("S1.2", RequirementStatus.NOT_YET, NOT_YET.statement, ("experiments/002/result.json",))
+    assert first == CLEARS
+    assert second == Requirement("S1.2", IS_FAST.statement, ("experiments/002/result.json",))
 
 
 @pytest.mark.parametrize(
     ("row", "complaint"),
     [
-        ("| S1.1 | done | It works. | |", "not 'implemented' or 'not yet'"),
-        ("| S1.1 | implemented | It works. |", "a row is"),
-        ("| S1 | implemented | It works. | |", "a row is"),
-        ("| S1.1 | not yet | It works. | |\n| S1.1 | not yet | It works. | |", "twice"),
+        ("| S1.1 | done | It works. | |", "a row is"),
+        ("| S1.1 | It works. |", "a row is"),
+        ("| S1 | It works. | |", "a row is"),
+        ("| S1.1 | It works. | |\n| S1.1 | It works. | |", "twice"),
     ],
 )
 def test_row_that_is_not_as_it_should_be_is_refused(row: str, complaint: str) -> None:
@@ -51,34 +50,34 @@ def test_row_that_is_not_as_it_should_be_is_refused(row: str, complaint: str) ->
         parse(row)
 
 
-def test_implemented_line_without_proof_is_a_fault(tmp_path: Path) -> None:
-    assert [fault.split()[0] for fault in find_problems([IMPLEMENTED], {}, tmp_path)] == ["S1.1"]
+def test_line_without_proof_is_a_fault(tmp_path: Path) -> None:
+    assert [fault.split()[0] for fault in find_problems([CLEARS], {}, tmp_path)] == ["S1.1"]
 
 
-def test_implemented_line_with_a_test_is_no_fault(tmp_path: Path) -> None:
-    assert find_problems([IMPLEMENTED], {"S1.1": ["tests/test_tap.py::test_clears"]}, tmp_path) == []
-
-
-def test_line_that_is_not_yet_implemented_needs_no_proof(tmp_path: Path) -> None:
-    assert find_problems([NOT_YET], {}, tmp_path) == []
+def test_line_with_a_test_is_no_fault(tmp_path: Path) -> None:
+    assert find_problems([CLEARS], {"S1.1": ["tests/test_tap.py::test_clears"]}, tmp_path) == []
 
 
 def test_marker_that_names_no_line_is_a_fault(tmp_path: Path) -> None:
-    found = find_problems([IMPLEMENTED], {"S1.1": ["one"], "S9.9": ["tests/test_tap.py::test_clears"]}, tmp_path)
+    found = find_problems([CLEARS], {"S1.1": ["one"], "S9.9": ["tests/test_tap.py::test_clears"]}, tmp_path)
     assert found == [f"tests/test_tap.py::test_clears claims to prove S9.9, which is not listed in {DOCUMENT}"]
 
 
 def test_committed_measurement_is_a_proof_and_a_missing_one_is_a_fault(tmp_path: Path) -> None:
-    measured = Requirement("S1.1", RequirementStatus.IMPLEMENTED, "A tap clears.", ("result.json",))
+    measured = Requirement("S1.1", "A tap clears.", ("result.json",))
     assert find_problems([measured], {}, tmp_path) == ["S1.1 is measured by result.json, which is not in the tree"]
     (tmp_path / "result.json").write_text("{}", encoding="utf-8")
     assert find_problems([measured], {}, tmp_path) == []
 
 
 def test_report_shows_below_each_line_what_proves_it() -> None:
-    shown = format_report([IMPLEMENTED, NOT_YET], {"S1.1": ["test_clears", "test_clears"], "S1.2": ["test_fast"]})
-    assert "test_clears (2 cases)" in shown
-    assert shown.endswith("1 of 2 lines are implemented; of the rest, 1 have a test already.")
+    shown = format_report([CLEARS, IS_FAST], {"S1.1": ["test_clears", "test_clears"], "S1.2": ["test_fast"]})
+    assert shown.splitlines() == [
+        f"S1.1  {CLEARS.statement}",
+        "      test_clears (2 cases)",
+        f"S1.2  {IS_FAST.statement}",
+        "      test_fast",
+    ]
 
 
 def test_markers_are_collected_and_a_skipped_test_proves_nothing(tmp_path: Path) -> None:
