@@ -56,7 +56,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.WriteOff: Button("Write off", "/closing", "/closing?device="),
     remedies.WriteOffPermanently: Button("Write off", "/closing?decision=lost", "/closing?decision=lost&device="),
     remedies.CloseFor: Button("Close the night for it", "/closing?decision=closed", "/closing?decision=closed&device="),
-    remedies.SettleDoubts: Button("Settle open items", "/closing#settle"),
+    remedies.SettleDoubts: Button("Resolve open items", "/closing#settle"),
     remedies.SettleMissingTaps: Button("Decide the taps", "/adjustments#missing-taps"),
     remedies.ListAdjustments: Button("Open the adjustments", "/adjustments"),
     remedies.CancelAdjustment: Button("Open the adjustments", "/adjustments"),

@@ -142,7 +142,7 @@ class ClosingState:
         if night is None or not self.has_finished_books:
             return journal_verdict(self.books)
         title = night_title(night.night, is_corrections=night.is_corrections)
-        archive = f"Still to do: archive {title}. The books are settled, but no archive is known to have all of them."
+        archive = f"Still to do: archive {title}. The books are final, but no archive is known to have all of them."
         return sentences(archive, *journal_caveats(self.books))
 
     def _progress_tonight(self) -> str:

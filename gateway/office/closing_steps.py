@@ -75,7 +75,7 @@ def _settle(state: ClosingState) -> Step:
     if state.awaits_ledger and state.incomplete_night is None:
         return Step(Status.AVAILABLE, "The ledger has yet to confirm the last decision. Sync the office.")
     if journal is None:
-        return Step(Status.WAITING, "Only the taps of lost devices can be settled so far.")
+        return Step(Status.WAITING, "Only the taps of lost devices can be resolved so far.")
     if clones_minor := journal.risks[Risk.CLONES]:
         amount = journal.summary.currency.format(clones_minor)
         return Step(Status.CHECK, f"Decide whether to reimburse {amount} for cloned or lost wristbands.")
@@ -189,7 +189,7 @@ class StepRule(NamedTuple):
 STEPS: Final = {
     "bars": StepRule("Close the bars", _close_bars),
     "end": StepRule("End the event", _end_event),
-    "settle": StepRule("Settle open items", _settle),
+    "settle": StepRule("Resolve open items", _settle),
     "totals": StepRule("Enter the totals", _enter_totals),
     "archive": StepRule("Archive the nights", _archive),
     "backup": StepRule("Back up the event", _back_up),

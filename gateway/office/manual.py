@@ -40,7 +40,7 @@ TOPICS: Final = {
     "/devices/bars": "set-up#group-registers-into-bars",
     "/devices/codes": "hardware#import-the-printed-codes",
     "/devices/remove": "lost-devices#revoke-a-stolen-device",
-    "/devices/show": "lost-devices#replace-a-dead-reader",
+    "/devices/show": "lost-devices#replace-a-dead-register",
     "/lists": "prices-and-staff#set-prices",
     "/lists/person": "prices-and-staff#add-cashiers-and-supervisors",
     "/lists/delivery": "prices-and-staff#track-stock",

@@ -183,7 +183,7 @@ class WriteOffPermanently(Remedy):
 
 
 class SettleDoubts(Remedy):
-    words, action = "night finish", "settle the open items"
+    words, action = "night finish", "resolve the open items"
 
 
 class SettleMissingTaps(Remedy):

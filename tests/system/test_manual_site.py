@@ -67,7 +67,7 @@ def test_search_works_from_a_disk_and_leaves_out_the_internals(site, browser):
     [
         ("refund", "run-the-night.html#refund-a-sale"),
         ("commission", "accounts.html#work-out-what-a-trader-is-due"),  # Only its text has the word.
-        ("zzz dead reader", "lost-devices.html#replace-a-dead-reader"),  # No page has the first word.
+        ("zzz dead reader", "lost-devices.html#replace-a-dead-register"),  # No page has the first word.
         ("stolen register", "lost-devices.html#revoke-a-stolen-device"),
     ],
 )
@@ -83,7 +83,7 @@ def test_office_shows_its_help_with_pictures_and_search(site, browser, tmp_path,
         page.until("document.querySelector('h1')?.textContent.startsWith('Close the night')")
         page.until("document.querySelector('article img').naturalWidth")
         assert page.run("document.body.dataset.theme") == "auto"  # The office allows no inline script.
-        assert search(page, "dead reader")[0] == "/help/docs/guide/lost-devices.html#replace-a-dead-reader"
+        assert search(page, "dead reader")[0] == "/help/docs/guide/lost-devices.html#replace-a-dead-register"
         bookmarked = browser.open(f"{office.origin}/help/docs/operating/vouchers.html")
         bookmarked.until("document.querySelector(':target > h3')?.textContent.startsWith('Print vouchers')")
 

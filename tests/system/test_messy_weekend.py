@@ -282,7 +282,7 @@ def check_figures(event, balances):
     with running_office(event.office) as browser, start_guest_page(event):
         assert f"{Figure.OWED_TO_GUESTS} {euros(owed)}" in browser.get("/summary").text
         assert f"{Figure.OWED_TO_GUESTS} EUR {euros(owed)}" in browser.get("/payouts").text
-        assert "Settle open items Done" in browser.get("/closing").text
+        assert "Resolve open items Done" in browser.get("/closing").text
         for guest, cents in balances.items():
             assert f"Balance EUR {euros(cents)}" in browser.get(f"/wristbands?number={event.numbers[guest]}").text
             assert (

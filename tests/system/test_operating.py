@@ -45,7 +45,7 @@ FIRST_NIGHT = [
 RESTORE = read_blocks(
     "guide/lost-devices.md", "Restore only the office by command", "Back up and restore the ledger by command"
 )
-REPLACE = read_blocks("guide/lost-devices.md", "Replace a reader by command")
+REPLACE = read_blocks("guide/lost-devices.md", "Replace a register by command")
 AFTERWARDS = [
     *read_blocks("guide/lost-devices.md", "Revoke a device by command"),
     *read_blocks("guide/closing.md", "Close and archive a night by command"),

@@ -102,7 +102,7 @@ def missing_taps(
     note: str,
     **options: Any,
 ) -> None:
-    """Post the taps that only wristbands show, and settle untrusted or interrupted ones.
+    """Post the taps that only wristbands show, and resolve untrusted or interrupted ones.
 
     Without DEVICE, this covers all written-off, retired and revoked devices. Taps in doubt need --decide: 'accept'
     believes them, 'sales-only' believes only purchases, and 'reject' neither charges nor credits the guest. An

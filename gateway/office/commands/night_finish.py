@@ -60,7 +60,7 @@ def finish(
     as_json: bool,
     **network: Any,
 ) -> None:
-    """Settle all open items, and list the steps that finish the event.
+    """Resolve all open items, and list the steps that finish the event.
 
     Missing taps, interrupted top-ups, cases and duplicate ticket credit each have a standard outcome. This previews
     them with their cost, and signs them. Earlier decisions stand, so repeating it signs nothing more.

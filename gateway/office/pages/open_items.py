@@ -16,7 +16,7 @@ from mesh.payments.views.wristbands.questions import Choice
 routes = Routes()
 
 
-@routes.action("/closing/settle", "Settling the open items")
+@routes.action("/closing/settle", "Resolving the open items")
 def settle(form: Submission) -> Done:
     return _settle(form, _read_answers(form), is_first_step=False)
 

@@ -62,7 +62,7 @@ def _other_item_lines(plan: ClosingPlan) -> Iterator[str]:
 def settled_text(plan: ClosingPlan) -> str:
     settled = sum(bool(row.entries) for row in plan.outcomes)
     left = len(plan.outcomes) - settled
-    text = f"Settled {format_count(settled, 'item')}." if settled else "There was nothing to sign."
+    text = f"Resolved {format_count(settled, 'item')}." if settled else "There was nothing to sign."
     return f"{text} Left open: {left:,}." if left else text
 
 
@@ -75,7 +75,7 @@ def summarise_closing(plan: ClosingPlan) -> str:
     charged = money(sum(max(0, -row.guest_minor) for row in settled))
     covered = f" Expired balances cover {money(plan.covered_minor)} of that." if plan.covered_minor else ""
     return (
-        f"Settled {format_count(len(settled), 'item')} of {len(plan.outcomes):,}: guests get {credited} and are "
+        f"Resolved {format_count(len(settled), 'item')} of {len(plan.outcomes):,}: guests get {credited} and are "
         f"charged {charged}, at a cost of {money(plan.cost_minor)} to the organiser.{covered}"
     )
 

@@ -61,7 +61,7 @@ _AFTER_CHOICE: Final = _("The organiser must confirm the owner, and choose their
 _AFTER_FIRST_CLAIM: Final = _("There is no claim yet. Once there is one, the organiser must confirm the owner.")
 _AFTER_NEW_CLAIM: Final = _("The guest must check their bank details, and claim again.")
 _IF_NOT_PAID_OUT: Final = _(
-    "That till is written off. The organiser must choose, under Settle open items, whether it paid this out in cash."
+    "That till is written off. The organiser must choose, under Resolve open items, whether it paid this out in cash."
 )
 _IF_APPROVED: Final = _("It is paid only if the organiser approves it.")
 _NEXT_STEPS: Final[Mapping[Reason, str]] = {

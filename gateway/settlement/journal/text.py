@@ -172,7 +172,7 @@ def _remaining_steps(journal: EventJournal) -> list[str]:
     steps = {
         "end the event": journal.last_night is None,
         "wait until the ledger has every bar's close and every decision": summary.finality.is_provisional,
-        _step("settle the open items", SettleDoubts()): journal.has_unsigned_outcomes,
+        _step("resolve the open items", SettleDoubts()): journal.has_unsigned_outcomes,
         _step("decide whether to reimburse cloned or lost wristbands", SettleDoubts()): journal.risks[Risk.CLONES],
         "export the signed payouts": summary.pending_minor,
         "resolve the open cases": summary.at_risk_minor and not journal.has_unsigned_outcomes,

@@ -62,12 +62,12 @@ def change_last_row(browser, preview, option):
 
 def test_changed_row_is_previewed_before_it_is_signed_and_can_be_revised(ended):
     with running_office(ended.home) as browser:
-        assert "Settle open items Next" in browser.get("/closing").text
+        assert "Resolve open items Next" in browser.get("/closing").text
         changed = change_last_row(browser, preview_of(browser), "reject")
         assert "Nothing is signed yet" in changed.text and "Reject Change" in changed.text and not ended.listed()
-        assert "Settle open items Done" in browser.confirm(changed).text and ended.balance() == 200_00
+        assert "Resolve open items Done" in browser.confirm(changed).text and ended.balance() == 200_00
         changes = browser.get("/changes").text
-        assert "Settled 1 item of 1: guests get EUR 0.00" in changes and "Leave open" not in changes
+        assert "Resolved 1 item of 1: guests get EUR 0.00" in changes and "Leave open" not in changes
         revision = {"wristband": ended.number, "decide": "accept"}
         browser.confirm(browser.submit(browser.get("/adjustments"), "/adjustments/missing-taps", **revision))
     assert ended.balance() == 250_00
@@ -80,7 +80,7 @@ def test_entry_that_arrives_after_the_preview_needs_another_confirmation(ended):
         browser.confirm(browser.submit(browser.get("/adjustments"), "/adjustments/correct", **credit))
         again = browser.confirm(preview)
         assert "Nothing is signed yet" in again.text and len(ended.listed()) == 1
-        assert "Settled 1 item" in browser.confirm(again).text
+        assert "Resolved 1 item" in browser.confirm(again).text
     assert ended.balance() == 250_00
 
 
@@ -102,11 +102,11 @@ def test_every_action_that_finalises_money_begins_with_the_preview(ended):
     with running_office(ended.home) as browser:
         page = browser.get("/adjustments")
         for route in (*routes.split(), "tickets/refunds"):
-            assert "Settle these open items first?" in browser.post(f"/{route}", page.fields("/adjustments/paid")).text
+            assert "Resolve these open items first?" in browser.post(f"/{route}", page.fields("/adjustments/paid")).text
         assert not ended.listed()
         payment = browser.confirm(browser.submit(page, "/adjustments/paid", wristband=ended.number, amount="250"))
         assert "Paid by hand" in payment.text and 'role="alert"' not in payment.html and ended.balance() == 250_00
-        assert "Settled 1 item of 1: guests get EUR 50.00" in browser.get("/changes").text
+        assert "Resolved 1 item of 1: guests get EUR 50.00" in browser.get("/changes").text
         browser.confirm(payment)
     assert ended.balance() == 0
 
@@ -121,7 +121,7 @@ def test_row_that_is_left_open_stays_so_and_holds_up_no_other_payment(ended):
         payment = browser.confirm(change_last_row(browser, pay("4"), "open"))
         assert "Signed 1 adjustment" in browser.confirm(payment).text
         assert "Signed 1 adjustment (paid by hand): EUR 6.00 from wristband" in browser.confirm(pay("6")).text
-        assert "Settle open items Next" in browser.get("/closing").text
+        assert "Resolve open items Next" in browser.get("/closing").text
     assert [row["reason"] for row in ended.listed()] == ["paid_by_hand"] * 2
 
 
@@ -136,7 +136,7 @@ def test_preview_with_more_rows_than_a_form_has_fields_is_changed_and_confirmed(
     with running_office(ended.home) as browser:
         changed = change_last_row(browser, preview_of(browser), "open")
         assert "Open items 1,001" in changed.text and changed.text.count("Leave open Change") == 1
-        assert "Settled 1 item" in browser.confirm(changed).text
+        assert "Resolved 1 item" in browser.confirm(changed).text
 
 
 def test_revoked_device_counts_as_stolen_and_a_trader_is_paid_during_the_event(event):
@@ -206,7 +206,7 @@ def test_command_previews_changes_and_signs_once(ended):
         assert error in ended.command("night", "finish", "--change", change, code=2)
     assert "Left open: 1" in ended.command("night", "finish", "--change", f"{row['id']}=open") and not ended.listed()
     signed = ended.command("night", "finish")
-    assert "Settled 1 item" in signed and "Settle open items Done" in signed and ended.balance() == 250_00
+    assert "Resolved 1 item" in signed and "Resolve open items Done" in signed and ended.balance() == 250_00
     assert "There was nothing to sign" in ended.command("night", "finish", "--yes")
 
 
@@ -225,8 +225,8 @@ def test_bars_stay_closed_while_the_ledger_confirms_the_outcomes(ended, monkeypa
     uplink = ended.venue.device("uplink", Role.GATEWAY)
     ended.logs.insert(-1, LogWriter(uplink, Lane.CONTROL, flags=LogFlag.ACKNOWLEDGES_DECISIONS))
     printed = ended.command("night", "finish")
-    assert "Settled 1 item" in printed and "Close the bars Done" in printed
-    assert f"Settle open items {'Done' if is_ledger_reached else 'Next'}" in printed
+    assert "Resolved 1 item" in printed and "Close the bars Done" in printed
+    assert f"Resolve open items {'Done' if is_ledger_reached else 'Next'}" in printed
     assert ("has yet to confirm" in printed) == ("Archive the nights Not yet" in printed) != is_ledger_reached
 
 

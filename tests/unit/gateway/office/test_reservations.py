@@ -120,7 +120,7 @@ def test_page_promises_no_release_of_a_silent_tills_payout_and_then_asks_for_the
     event.claim()
     with running_office(event.home, shared=True) as browser, browser.paired("Hal", "help_desk") as desk:
         page = browser.get(address).text
-        assert "must choose, under Settle open items, whether it paid" in desk.get(address).text
+        assert "must choose, under Resolve open items, whether it paid" in desk.get(address).text
         preview = browser.submit(browser.get("/payouts"), "/payouts/run").text
     for text in (silent, page):
         assert "“Leave open” The payout stays on hold" in text and "Release it to" not in text
