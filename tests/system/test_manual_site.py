@@ -68,6 +68,8 @@ def test_search_works_from_a_disk_and_leaves_out_the_internals(site, browser):
         ("refund", "run-the-night.html#refund-a-sale"),
         ("commission", "accounts.html#work-out-what-a-trader-is-due"),  # Only its text has the word.
         ("zzz dead reader", "lost-devices.html#replace-a-dead-register"),  # No page has the first word.
+        ("age check", "plan.html#at-the-bar"),
+        ("battery", "plan.html#size-a-battery"),
         ("stolen register", "lost-devices.html#revoke-a-stolen-device"),
     ],
 )

@@ -20,7 +20,7 @@ def listed(index):
 
 
 USER_PAGES = listed(INDEX.partition("\n## Reference\n")[0])
-CHAPTERS = [page for page in sorted(DOCS.glob("guide/*.md")) if page.stem not in {"how-it-works", "glossary"}]
+CHAPTERS = [page for page in sorted(DOCS.glob("guide/*.md")) if page.stem not in {"plan", "how-it-works", "glossary"}]
 
 
 def test_index_lists_every_page_once():
