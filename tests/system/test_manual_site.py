@@ -68,7 +68,7 @@ def test_search_works_from_a_disk_and_leaves_out_the_internals(site, browser):
         ("refund", "run-the-night.html#refund-a-sale"),
         ("commission", "accounts.html#work-out-what-a-trader-is-due"),  # Only its text has the word.
         ("zzz dead reader", "lost-devices.html#replace-a-dead-register"),  # No page has the first word.
-        ("age check", "plan.html#at-the-bar"),
+        ("age check", "plan.html#does-tapmesh-suit-your-event"),
         ("battery", "plan.html#size-a-battery"),
         ("stolen register", "lost-devices.html#revoke-a-stolen-device"),
     ],
