@@ -21,7 +21,7 @@ async def save_form(node: Node, name: str, key: str, state: str, version: str | 
 
 
 async def run(directory: Path, keys: list[str], name_of: Callable[[str], str]) -> None:
-    Authority.create(directory / "authority", "First aid").enrol("post", directory / "post")
+    Authority.create(directory / "authority", "First aid").enrol(directory / "post", "post")
     async with open_node(directory / "post", host=HOST) as node:
         for key in keys:
             async with (await node.document(name_of(key))).edit() as root:
