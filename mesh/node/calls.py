@@ -123,7 +123,7 @@ class Calls:
         return trio.lowlevel.current_task()
 
     def awaits(self, task: Any, other: Any) -> bool:
-        """Return True if one of the application's tasks is suspended until the other ends."""
+        """Return True if one of the application's tasks is the other, or is suspended until it ends."""
         return trio_task_awaits(task, other)
 
     @contextmanager

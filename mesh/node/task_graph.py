@@ -11,15 +11,17 @@ import trio
 
 
 def trio_task_awaits(task: trio.lowlevel.Task, other: trio.lowlevel.Task) -> bool:
-    """Return True if `task` waits for `other` at the end of a nursery, perhaps through other tasks."""
+    """Return True if `task` is `other`, or waits for it at the end of a nursery, perhaps through other tasks."""
+    if task is other:
+        return True
     nursery = other.parent_nursery
     if nursery is None or not nursery._parent_waiting_in_aexit:  # noqa: SLF001
         return False
-    return nursery.parent_task is task or trio_task_awaits(task, nursery.parent_task)
+    return trio_task_awaits(task, nursery.parent_task)
 
 
 def asyncio_task_awaits(task: asyncio.Future[Any], other: asyncio.Future[Any]) -> bool:
-    """Return True if the end of `other` would wake `task`, perhaps through other tasks."""
+    """Return True if `task` is `other`, or if the end of `other` would wake it, perhaps through other tasks."""
     futures = [other]
     for future in futures:
         futures += set(_woken_by(future)).difference(futures)
@@ -37,3 +39,6 @@ def _woken_by(future: asyncio.Future[Any]) -> Iterator[asyncio.Future[Any]]:
             waiter = getattr(held, "_on_completed_fut", held)
             if isinstance(waiter, asyncio.Future) and not isinstance(waiter, asyncio.Task):
                 yield waiter
+            # That of `as_completed` holds a queue, or its iterator does.
+            if isinstance(queue := getattr(held, "_done", held), asyncio.Queue):
+                yield from getattr(queue, "_getters", ())

@@ -1,10 +1,12 @@
 """Shorthands for tests of the library's documents, which use one named "notes"."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 import trio
 
+from mesh.node.documents.drafts import Transaction
 from tests.support.library_mesh import Mesh, carry
 
 under_both_loops = pytest.mark.parametrize("run", [trio.run, lambda main: asyncio.run(main())], ids=["trio", "asyncio"])
@@ -46,3 +48,8 @@ async def exchange(mesh, *nodes):
     """Take a stick to each node in turn. Unlike `merge`, this also works while an edit hides what arrives."""
     for node in nodes:
         await node.exchange(mesh.directory / "stick")
+
+
+def confirming_like_a_release():
+    """Store the assignment of a conflict's winner as 0.6 and other Automerge programs do: by deleting its rivals."""
+    return patch.object(Transaction, "_confirms_winner", return_value=False)

@@ -5,6 +5,7 @@ python -m tests.support.undo_fuzz FIRST_SEED UNDOS
 
 import random
 import sys
+from contextlib import nullcontext
 from itertools import count
 from unittest.mock import patch
 
@@ -17,6 +18,7 @@ from mesh.node.documents.undo import write_undo
 from mesh.node.documents.undo_plan import plan_undo
 from mesh.node.documents.values import extract, find_conflicts
 from tests.support.document_fuzz import deliver, edit, entry_of, replay, state_of
+from tests.support.documents import confirming_like_a_release
 
 KEYS = "ab"
 SCALARS = ["red", "green"]
@@ -84,13 +86,16 @@ class Team:
         elif (entry := self.edit(member)) and choice < 0.3:
             displaced = self.undo(member, entry)
             assert contents_of(member) == before, "undoing the latest edit did not restore the previous contents"
+            reported = [*conflicts_of(member).items(), *displaced.items()]
             for path, values in conflicts.items():
-                reported = conflicts_of(member).get(path, []) + displaced.get(path, [])
-                assert all(value in reported for value in values if type(value) is str), f"{path} lost a hidden value"
+                # A deleted list item has no index among the conflicts.
+                found = [value for other, listed in reported if other[:-1] == path[:-1] for value in listed]
+                assert all(value in found for value in values), f"{path} lost a hidden value"
 
     def edit(self, member):
         paths = set()
-        entry, changes = edit(member, lambda root: paths.update(edit_randomly(self.rng, root) for _ in range(2)))
+        with confirming_like_a_release() if member is self.members[0] else nullcontext():
+            entry, changes = edit(member, lambda root: paths.update(edit_randomly(self.rng, root) for _ in range(2)))
         self.touched[entry] = paths
         return entry if changes else None
 

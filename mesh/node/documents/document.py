@@ -258,7 +258,7 @@ class Document(Mapping[str, Any]):
     def conflicts(self) -> dict[tuple[str | int | None, ...], list[Any]]:
         """Return the values that a concurrent assignment or deletion has hidden, by the path of their key.
 
-        Assigning a new value to the key resolves them. Deleted list items have the index None, and stay until the
+        Assigning a value to the key resolves them. Deleted list items have the index None, and stay until the
         whole list is assigned. This reads the whole document.
         """
         return dict(find_conflicts(self._flush(), self._history.graph, ROOT, ()))

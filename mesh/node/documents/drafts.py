@@ -95,8 +95,20 @@ class Transaction:
                 for name, item in value.items():
                     self.write(handle, name, item, share_records=share_records)
             case _:
+                if not insert and self._confirms_winner(parent, key, value):
+                    # Automerge would only delete the rivals, so a concurrent change would erase this without a trace.
+                    self.write(parent, key, False if value is None else None)
                 store = self.writer.insert if insert else self.writer.put
                 store(parent, key, scalar_type(value), value)
+
+    def _confirms_winner(self, parent: bytes, key: str | int, scalar: Any) -> bool:
+        """Return True if the key or item already shows this scalar, and hides other values."""
+        shown = self.reader.get(parent, key)
+        if not shown or shown[0] != (scalar_type(scalar), scalar):
+            return False
+        by_key = self._history.graph.versions.get(operation_id(parent), {})
+        candidates = [by_key.get(key, {})] if isinstance(key, str) else by_key.values()
+        return any(len(versions) > 1 and operation_id(shown[1]) in versions for versions in candidates)
 
     def _create(
         self, parent: bytes, key: str | int, kind: ObjType, action: Action, *, insert: bool, share: bool

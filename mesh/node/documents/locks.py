@@ -3,13 +3,14 @@
 A task that waits for a lock delays the edits that it has open. If the lock's holder waits for one of those, directly or
 through others, that is a cycle, and the task that would close it is refused.
 
-A task also inherits the open edits of the task that started it, which may be awaiting it, as with `gather` or a
-nursery. It may equally have left it running in the background. So a cycle through an inherited edit is checked every
-`INHERITED_CYCLE_S`. It is refused if its blocks really await their tasks by then, and otherwise only reported.
+A block can also await the waiting task, as with `gather` or a nursery, or begin to do so later. So each wait is checked
+every `CHECK_INTERVAL_S`. It is refused if it is in a cycle by then, and otherwise only reported. A task inherits the
+open edits of the task that started it, so that a cycle through several documents and tasks is found too.
 """
 
 from __future__ import annotations
 
+import operator
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
@@ -19,7 +20,7 @@ from typing import Final
 
 from mesh.node.calls import Calls
 
-INHERITED_CYCLE_S: Final = 10.0
+CHECK_INTERVAL_S: Final = 10.0
 
 
 @dataclass(slots=True, eq=False)
@@ -35,7 +36,7 @@ _OPEN_EDITS: Final = ContextVar[tuple[_OpenEdit, ...]]("open_edits", default=())
 
 
 class EditLock:
-    """Use it in the application's thread. `report` gets True while a slow block delays a task that it started."""
+    """Use it in the application's thread. `report` gets True while a task has to wait for long."""
 
     def __init__(self, name: str, calls: Calls, report: Callable[[bool], None]) -> None:
         self.name = name
@@ -70,22 +71,19 @@ class EditLock:
         self.holder = None
 
     async def _acquire(self, task: object) -> None:
-        if blocked := self._find_cycle(task, awaits=lambda *_: False):
+        if blocked := self._find_cycle(task, awaits=operator.is_):
             if blocked.lock is self:
                 raise RuntimeError(f"this task is already editing {self.name!r}; use the root of that edit")
             raise RuntimeError(
                 f"deadlock: this task is already editing {blocked.lock.name!r}, and the open edit of {self.name!r} is "
                 "waiting for that; edit one document after the other, or always nest them in the same order"
             )
-        if not (blocked := self._find_cycle(task, awaits=lambda *_: True)):
-            await self._lock.acquire()
-            return
         try:
-            await self._calls.acquire_unless(self._lock, partial(self._check_delay, task), INHERITED_CYCLE_S)
+            await self._calls.acquire_unless(self._lock, partial(self._check_delay, task), CHECK_INTERVAL_S)
         except TimeoutError:
             raise RuntimeError(
-                f"deadlock: this task, or one that started it, is already editing {blocked.lock.name!r}, and that "
-                f"edit's block awaits this edit of {self.name!r}; end that edit first"
+                f"deadlock: this edit of {self.name!r} waits for a block that is already editing, and that awaits this "
+                "task; end that edit first"
             ) from None
         finally:
             if task in self._delayed:
@@ -103,17 +101,15 @@ class EditLock:
     def _find_cycle(self, task: object, awaits: Callable[[object, object], bool]) -> _OpenEdit | None:
         """Return an edit that waits for `task`, and that must end before this lock is released.
 
-        `awaits` tells whether an edit's task waits for one that has inherited it.
+        `awaits` tells whether an edit's task is another one, or waits for it.
         """
         locks = [self]
         for lock in locks:
             if (edit := lock.holder) is None:
                 continue
+            if awaits(edit.task, task):
+                return edit
             for waiter, wanted in edit.waits.items():
-                if waiter is not edit.task and not awaits(edit.task, waiter):
-                    continue
-                if waiter is task:
-                    return edit
-                if wanted not in locks:
+                if wanted not in locks and awaits(edit.task, waiter):
                     locks.append(wanted)
         return None

@@ -35,8 +35,8 @@ _OMITS_EDITS: Final = (
     "and recover their values with as_of()"
 )
 _IS_DELAYED: Final = (
-    "an edit is still waiting for the block of another, within which its task was started; "
-    "if that block waits for the task, as through an event or a queue, this is a deadlock"
+    "an edit is still waiting for earlier ones; "
+    "if an open edit's block waits for its task, as through an event or a queue, this is a deadlock"
 )
 
 

@@ -73,6 +73,13 @@ class _Writer:
 
         `cell` is where the document has the place now, unless it has to be copied.
         """
+        chosen = self._choose_among_kept(place, cell, path)
+        stays = cell and (_shows(cell, chosen[-1]) if chosen else not cell.shown)
+        for lost in self._replay.lost_containers(place, is_rewritten=not stays):
+            self._displace(lost, path)
+        return chosen
+
+    def _choose_among_kept(self, place: Place, cell: Cell | None, path: Path) -> list[Value]:
         survivors = self._replay.survivors(place)
         if not survivors:
             return []
@@ -94,8 +101,11 @@ class _Writer:
             if rival.action is winner.action and not is_current and rival not in hidden and self._can_extend(winner):
                 joined.append(rival)
             else:
-                self.displaced.setdefault(path, []).append(self._copy([rival], path, []))
+                self._displace(rival, path)
         return [*joined, winner]
+
+    def _displace(self, value: Value, path: Path) -> None:
+        self.displaced.setdefault(path, []).append(self._copy([value], path, []))
 
     def _can_extend(self, container: Value) -> bool:
         """Return True if members only added to a stand-in. If they corrected its items, it is the whole new value."""

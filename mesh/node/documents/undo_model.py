@@ -41,7 +41,7 @@ class Value:
 
     @property
     def is_container(self) -> bool:
-        return self.action is not Action.SET
+        return self.action not in (Action.SET, Action.DELETE, Action.MARK)
 
     @property
     def is_stand_in(self) -> bool:
@@ -66,6 +66,7 @@ class Place:
     Attributes:
         kept: The values that only undone operations have replaced, if any. It includes the containers that those
             created, because others may have written into them.
+        writes: Its assignments and deletions, kept or not, ancestors first.
         deletions: The deletions of a key, which also apply to the maps that its map is joined with.
         cells: Where Automerge stores it, the latest last.
         inserted: The first value of an item.
@@ -74,6 +75,7 @@ class Place:
     """
 
     kept: list[Value] = field(default_factory=list)
+    writes: list[Value] = field(default_factory=list)
     deletions: list[Value] = field(default_factory=list)
     cells: list[Cell] = field(default_factory=list)
     inserted: Value | None = None
@@ -131,6 +133,7 @@ class Replay:
         self._values: dict[OperationId, tuple[Value, Place]] = {}
         """Each value and its place. A copy has those of its original."""
         self._originals: dict[OperationId, OperationId] = {}
+        self._affected = plan.affected
         restored_by = defaultdict[OperationId, list[AppliedChange]](list)
         for digest, message in plan.undos.items():
             for copy, original in decode_originals(graph.applied[digest], message):
@@ -168,6 +171,7 @@ class Replay:
         for container in maps:
             for key, place in self.places[container.id].items():
                 joined[key].kept += place.kept
+                joined[key].writes += place.writes
                 joined[key].deletions += place.deletions
                 joined[key].cells += place.cells
         for place in joined.values():
@@ -186,6 +190,30 @@ class Replay:
     def is_in_use(self, value: Value) -> bool:
         return not value.is_undone or (value.is_container and any(map(self.survivors, self._children(value))))
 
+    def lost_containers(self, place: Place, *, is_rewritten: bool) -> Iterator[Value]:
+        """Yield the containers that `conflicts()` would list here without the undone edits, but will not.
+
+        Somebody edited each of them while another member replaced it. Writing the place again discards them all.
+        """
+        if not place.writes:
+            return
+        kept = [value.source for value in reversed(place.writes) if not value.is_undone]
+        affected = [value.source for value in place.writes if value.source.change.hash in self._affected]
+        for container in _containers_at(place):
+            if container not in place.kept:
+                edits = self._edits_within(container)
+                unseen = [edit for edit in edits if not any(writer.has_seen(edit) for writer in kept)]
+                if unseen and (
+                    is_rewritten or all(any(writer.has_seen(edit) for writer in affected) for edit in unseen)
+                ):
+                    yield container
+
+    def _edits_within(self, container: Value) -> Iterator[AppliedChange]:
+        for place in self._children(container):
+            yield from (value.source for value in (place.inserted, *place.writes) if value and not value.is_undone)
+            for child in _containers_at(place):
+                yield from self._edits_within(child)
+
     def _children(self, container: Value) -> Iterator[Place]:
         if container.action is Action.MAKE_MAP:
             return iter(self.places[container.id].values())
@@ -201,6 +229,8 @@ class Replay:
         cell = self.cell(operation.container, operation.key)
         if operation.is_insert:
             cell = self._insert(cell, value, home)
+        elif original is value:
+            cell.place.writes.append(value)
         affected = {cell.place}
         for predecessor in operation.predecessors:
             if cell.current.pop(predecessor, None):
@@ -238,6 +268,10 @@ class Replay:
             previous.place = place.start
         cell = previous.successors[value.id] = self._add_cell(previous.container, value.id, place)
         return cell
+
+
+def _containers_at(place: Place) -> list[Value]:
+    return [value for value in (place.inserted, *place.writes) if value and value.is_container]
 
 
 def _find_confirmations(written: list[tuple[Operation, Value]]) -> Iterator[tuple[Value, OperationId]]:

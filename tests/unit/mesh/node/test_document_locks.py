@@ -99,13 +99,13 @@ def test_awaited_child_task_cannot_edit_its_parents_document(mesh, run, monkeypa
             document, other = await notes(a), await a.document("other")
             async with document.edit() as root:
                 (error,) = await gather(partial(put, a, child=1))
-                assert "or one that started it, is already editing 'notes'" in error
+                assert error.startswith("deadlock: this edit of 'notes' waits for a block")
                 assert await gather(partial(move, other, await a.document("third"))) == []
                 root["parent"] = 1
             assert await gather(partial(put, a, later=1)) == []
             assert document == {"parent": 1, "later": 1}
 
-    monkeypatch.setattr(locks, "INHERITED_CYCLE_S", 0.01)
+    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
     run(main)
 
 
@@ -126,7 +126,7 @@ def test_background_task_started_in_an_edit_waits_for_it(mesh, monkeypatch):
             await background
             assert document == {"count": 2}
 
-    monkeypatch.setattr(locks, "INHERITED_CYCLE_S", DEADLINE_S)
+    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", DEADLINE_S)
     asyncio.run(main())
 
 
@@ -150,6 +150,11 @@ async def await_with_wait(coroutine):
     task.result()
 
 
+async def await_as_completed(coroutine):
+    for result in asyncio.as_completed([coroutine]):
+        await result
+
+
 @pytest.mark.parametrize(
     "start",
     [
@@ -157,9 +162,10 @@ async def await_with_wait(coroutine):
         asyncio.shield,
         await_in_group,
         await_with_wait,
+        await_as_completed,
         lambda coroutine: asyncio.create_task(asyncio.wait_for(asyncio.gather(coroutine), DEADLINE_S)),
     ],
-    ids=["directly", "shield", "task group", "wait", "through another task"],
+    ids=["directly", "shield", "task group", "wait", "as_completed", "through another task"],
 )
 def test_each_way_of_awaiting_a_task_is_a_deadlock(mesh, monkeypatch, start):
     async def main():
@@ -167,7 +173,26 @@ def test_each_way_of_awaiting_a_task_is_a_deadlock(mesh, monkeypatch, start):
             with pytest.RaisesGroup(pytest.RaisesExc(RuntimeError, match="deadlock"), allow_unwrapped=True):
                 await start(put(a, child=1))
 
-    monkeypatch.setattr(locks, "INHERITED_CYCLE_S", 0.01)
+    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
+    asyncio.run(main())
+
+
+def test_awaiting_a_task_that_was_started_before_the_block_is_a_deadlock(mesh, monkeypatch):
+    async def main():
+        async with asyncio.timeout(DEADLINE_S), mesh.open("a") as a:
+            document, has_begun = await notes(a), asyncio.Event()
+
+            async def edit_later():
+                await has_begun.wait()
+                await put(a, child=1)
+
+            earlier = asyncio.create_task(edit_later())
+            async with document.edit():
+                has_begun.set()
+                with pytest.raises(RuntimeError, match="deadlock"):
+                    await earlier
+
+    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
     asyncio.run(main())
 
 
@@ -202,7 +227,7 @@ def test_tasks_of_a_slow_edit_are_reported_and_keep_their_order(mesh, run, monke
             assert document == {"days": {"monday": [0, 1, 2, 3]}}
             assert not a.status().errors
 
-    monkeypatch.setattr(locks, "INHERITED_CYCLE_S", 0.01)
+    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
     run(main)
     assert caplog.text.count("edits of notes: an edit is still waiting") == 1
 
@@ -219,7 +244,7 @@ def test_slow_edit_that_later_awaits_its_task_is_a_deadlock(mesh, run, monkeypat
                 root["parent"] = 1
             assert (document, a.status().errors) == ({"parent": 1}, {})
 
-    monkeypatch.setattr(locks, "INHERITED_CYCLE_S", 0.01)
+    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
     run(main)
 
 
@@ -251,5 +276,5 @@ def test_background_task_is_not_refused_while_the_edit_is_only_being_stored(mesh
             await background
             assert document == {"parent": 1, "background": 1}
 
-    monkeypatch.setattr(locks, "INHERITED_CYCLE_S", 0.01)
+    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
     asyncio.run(main())

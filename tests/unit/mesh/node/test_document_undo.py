@@ -1,6 +1,7 @@
 """Undoing a thief's edits keeps the honest ones that came before, beside and after them, on real nodes."""
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
+from operator import setitem
 from random import Random
 
 import pytest
@@ -10,7 +11,7 @@ from mesh.node.documents import drafts, snapshot, undo_model
 from mesh.node.documents import undo as undo_module
 from mesh.node.documents.changes import decode_values
 from mesh.node.documents.undo_plan import encode_undo_message
-from tests.support.documents import exchange, merge, mesh, notes, put, under_both_loops
+from tests.support.documents import confirming_like_a_release, exchange, merge, mesh, notes, put, under_both_loops
 from tests.support.library_mesh import carry
 
 __all__ = ["mesh"]
@@ -298,15 +299,20 @@ async def test_later_undo_keeps_an_item_whose_duplicate_was_deleted(mesh):
         assert document["tasks"] == ["pegs"]
 
 
-async def confirm(node):
-    await edit(node, lambda root: root["patient"].update(triage=root["patient"]["triage"]))
+@pytest.fixture(params=[nullcontext, confirming_like_a_release], ids=["current", "released"])
+def confirm(request):
+    async def assign_the_winner(node):
+        with request.param():
+            await edit(node, lambda root: root["patient"].update(triage=root["patient"]["triage"]))
+
+    return assign_the_winner
 
 
 async def set_triage(node, triage):
     return await edit_and_get_entry(node, lambda root: root["patient"].update(triage=triage))
 
 
-async def test_confirmed_winner_survives_the_undo_of_any_other_edit(mesh):
+async def test_confirmed_winner_survives_the_undo_of_any_other_edit(mesh, confirm):
     async with members(mesh, patient={"triage": "green"}) as (a, b, c):
         rivals = [await set_triage(a, "red"), await set_triage(b, "yellow")]
         document = await merge(a, b, c)
@@ -318,7 +324,7 @@ async def test_confirmed_winner_survives_the_undo_of_any_other_edit(mesh):
 
 
 @pytest.mark.parametrize("confirmation_first", [True, False])
-async def test_undo_of_an_edit_that_crossed_a_confirmation_restores_the_winner(mesh, confirmation_first):
+async def test_undo_of_an_edit_that_crossed_a_confirmation_restores_the_winner(mesh, confirm, confirmation_first):
     async with members(mesh, patient={"triage": "green"}) as (a, b, thief):
         await set_triage(a, "red")
         await set_triage(b, "yellow")
@@ -331,7 +337,7 @@ async def test_undo_of_an_edit_that_crossed_a_confirmation_restores_the_winner(m
         assert await notes(a) == expected
 
 
-async def test_rival_that_a_thiefs_confirmation_discarded_is_returned(mesh):
+async def test_rival_that_a_thiefs_confirmation_discarded_is_returned(mesh, confirm):
     async with members(mesh, patient={"triage": "green"}) as (a, b, thief):
         await set_triage(a, "red")
         await set_triage(b, "yellow")
@@ -345,7 +351,9 @@ async def test_rival_that_a_thiefs_confirmation_discarded_is_returned(mesh):
         assert document == contents | {"seen": True}
 
 
-async def test_confirmed_winner_stays_a_conflict_after_a_revocation_and_with_an_older_snapshot(mesh, monkeypatch):
+async def test_confirmed_winner_stays_a_conflict_after_a_revocation_and_with_an_older_snapshot(
+    mesh, confirm, monkeypatch
+):
     async with members(mesh, patient={"triage": "green"}) as (a, b, c):
         await put(c, raises=1, the=2, counter=3)
         for node, triage in (a, "red"), (b, "yellow"), (c, "black"):
@@ -366,6 +374,44 @@ async def test_confirmed_winner_stays_a_conflict_after_a_revocation_and_with_an_
     assert snapshot.path_of(mesh.directory / "c", "notes").exists()
     async with mesh.open("c") as c:
         assert (await notes(c)).conflicts() == expected
+
+
+@pytest.mark.parametrize("key", ["triage", 0])
+async def test_confirmation_is_an_assignment_for_a_concurrent_deletion(mesh, key):
+    async with members(mesh, patient=["green"] if key == 0 else {key: "green"}) as (a, b, c):
+        for node, triage in (a, "red"), (b, "yellow"):
+            await edit(node, lambda root, triage=triage: setitem(root["patient"], key, triage))
+        document = await merge(a, b, c)
+        winner = document["patient"][key]
+        await edit(b, lambda root: setitem(root["patient"], key, winner))
+        await edit(c, lambda root: root["patient"].pop(key))
+        await merge(a, b, c)
+        assert (document["patient"][key], document.conflicts()) == (winner, {})
+        version = document.version
+        await edit(a, lambda root: setitem(root["patient"], key, winner))
+        assert document.version == version
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        lambda root: root["patient"].pop("notes"),
+        lambda root: root["patient"].update(notes=1),
+        lambda root: root.clear(),
+    ],
+    ids=["deleted", "replaced", "deleted with its parent"],
+)
+async def test_edited_container_that_was_hidden_is_returned(mesh, mistake):
+    async with members(mesh, patient={"notes": Text("fell")}) as (a, b, c):
+        await edit(a, lambda root: root["patient"]["notes"].append(", allergic"))
+        await edit(b, lambda root: root["patient"].update(notes=Text("fell at the gate")))
+        document = await merge(a, b, c)
+        contents, conflicts = dict(document), document.conflicts()
+        assert conflicts == {("patient", "notes"): ["fell, allergic"]}
+        harmless = await edit_and_get_entry(a, lambda root: root["patient"]["notes"].append("!"))
+        assert (await document.undo([harmless]), document.conflicts()) == ({}, conflicts)
+        assert await document.undo([await edit_and_get_entry(a, mistake)]) == conflicts
+        assert document == contents
 
 
 @pytest.mark.parametrize("kind", [dict, list])
