@@ -158,18 +158,19 @@ async def test_connections_that_say_nothing_do_not_keep_devices_out(tmp_path: Pa
 
 
 @pytest.mark.parametrize(
-    "sent",
+    ("sent", "reason"),
     [
-        b"",
-        b"\x00\x00\x00\x00",
-        b"\xff\xff\xff\xff" + bytes(100),
-        b"\x00\x00\x00\x05hello",
-        b"\x00\x00\x00\x20" + bytes(32),
-        b"GET / HTTP/1.1\r\n\r\n",
+        pytest.param(b"", "the connection", id="nothing"),
+        pytest.param(b"\x00\x00\x00\x00", "a message has 0 bytes", id="empty message"),
+        pytest.param(b"\xff\xff\xff\xff" + bytes(100), "a message has 4294967295 bytes", id="huge message"),
+        pytest.param(b"\x00\x00\x00\x21" + bytes(33), "a message has 33 bytes", id="one byte too many"),
+        pytest.param(b"\x00\x00\x00\x05hello", "not CBOR", id="text"),
+        pytest.param(b"\x00\x00\x00\x20" + bytes(32), "not the deterministic CBOR", id="zeros"),
+        pytest.param(b"GET / HTTP/1.1\r\n\r\n", "expected 1 to 32", id="HTTP"),
     ],
 )
 @pytest.mark.full
-async def test_garbage_inside_tls_is_the_senders_fault_alone(tmp_path: Path, sent: bytes) -> None:
+async def test_garbage_inside_tls_is_the_senders_fault_alone(tmp_path: Path, sent: bytes, reason: str) -> None:
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         (code,) = office.invite("Bar A")
         stream = await trio.open_tcp_stream(office.at.host, office.at.port)
@@ -182,7 +183,9 @@ async def test_garbage_inside_tls_is_the_senders_fault_alone(tmp_path: Path, sen
                 while await secured.receive_some():
                     pass
         await trio.aclose_forcefully(secured)
-        assert (await office.said.until("failed"))["address"] == LOOPBACK
+        failure = await office.said.until("failed")
+        assert failure["address"] == LOOPBACK
+        assert reason in failure["reason"]
         await office.join(code, tmp_path / "bar-a")
 
 
@@ -192,9 +195,14 @@ async def test_other_protocols_and_old_tls_get_no_further_than_the_handshake(tmp
         old.minimum_version, old.maximum_version = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_2
         unnamed = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         unnamed.check_hostname, unnamed.verify_mode = False, ssl.CERT_NONE
-        for context in (old, unnamed):
+        for context, reason in ((old, "TLS handshake failed"), (unnamed, "does not speak the join protocol")):
+            office.said.events.clear()
             stream = await trio.open_tcp_stream(office.at.host, office.at.port)
             joining = JoinStream(trio.SSLStream(stream, context))
             with pytest.raises(ConnectionLost):
                 await joining.open()
+            # The client raises even if the office would go on, so end its output and check the office's reason.
+            with suppress(trio.BrokenResourceError):
+                await stream.send_eof()
+            assert reason in (await office.said.until("failed"))["reason"]
             await joining.aclose()

@@ -14,6 +14,7 @@ from mesh import limits
 from mesh.core.chain import encode_batch
 from mesh.core.codec import encode
 from mesh.core.entry import Position, decode_entry
+from mesh.core.fork import ForkProof, check_fork_proof
 from mesh.core.kinds import Kind, Role
 from mesh.payments.running.notices import DownloadPlanned
 from mesh.replication import messages
@@ -43,6 +44,7 @@ async def test_look_whether_the_port_answers_is_no_news(tmp_path: Path) -> None:
         await stranger.send_all(b"GET / HTTP/1.1\r\n\r\n")
         await at.wait_for_log("TLS negotiation failed")
         assert not [remark for remark in at.remarks if "without sending data" in remark]
+        assert at.network.refused == 1, "only the stranger counts"
 
 
 @pytest.mark.full
@@ -56,6 +58,7 @@ async def test_handshakes_that_stop_half_way_hold_nobody_up(tmp_path: Path) -> N
         await gone.aclose()
         await at.wait_for_log("the connection was lost during the handshake")
         await at.expect_unharmed()
+        assert at.network.handshakes == len(waiting)
 
 
 async def test_client_without_a_certificate_is_not_let_in(tmp_path: Path) -> None:
@@ -144,11 +147,13 @@ async def test_frame_cut_off_by_the_end_of_the_link_changes_nothing(tmp_path: Pa
     async with scene(tmp_path) as at:
         mallory = at.attacker()
         raw = await at.greeted(mallory)
-        (message,) = runs(_log(mallory, 10))
+        log = _log(mallory, 10)
+        (message,) = runs(log)
         await raw.send(messages.encode_message(message)[:-1])
         await raw.hang_up()
         await at.wait_for_log("mallory: the peer went away")
         assert at.network.refused == 0
+        assert log.log_id not in at.victim.node.frontier.logs
         await at.expect_unharmed()
 
 
@@ -292,9 +297,10 @@ async def test_sale_altered_by_a_relay_ends_the_relays_link_and_is_taken_from_an
 async def test_log_written_with_a_certificate_of_another_venue_ends_the_link(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         stranger = _log(Venue("Last year").device("mallory", Role.READER), 3)
-        raw = await at.greeted(at.attacker())
+        raw = await at.offer(at.attacker(Role.COURIER), stranger)  # An unsolicited log is refused anyway.
         await raw.send_messages(runs(stranger))
-        await at.wait_for_log("mallory: ")
+        await at.wait_for_log("the certificate was not signed by this")
+        assert stranger.log_id not in at.victim.node.frontier.logs
         assert at.network.refused == 1
         await at.expect_unharmed()
 
@@ -335,6 +341,9 @@ async def test_device_that_forks_its_own_log_keeps_its_link_and_is_proven(tmp_pa
             await trio.lowlevel.checkpoint()
         while at.neighbour.node.untrusted_from.get(one.log_id) != 3:
             await trio.lowlevel.checkpoint()
+        while not (proofs := await _fork_proofs(at)):
+            await trio.lowlevel.checkpoint()
+        assert {(proof.log_id, proof.seq) for proof in proofs} == {(one.log_id, 3)}
         assert mallory.certificate.serial in {peer.serial for peer in at.victim.node.links.values()}
         assert at.network.refused == 0
 
@@ -347,7 +356,18 @@ async def test_attacks_one_after_the_other_leave_a_node_that_serves(tmp_path: Pa
             await raw.send(hello(at.venue) + data)
             await raw.receive(messages.Hello)
             await _until_gone(at, raw.device)
+        assert at.network.refused == len(_AFTER_HELLO)
         await at.expect_unharmed()
+
+
+async def _fork_proofs(at: Scene) -> list[ForkProof]:
+    """Return the fork proofs that the victim has published."""
+    entries: list[bytes] = []
+    for log_id in list(at.victim.own_logs):
+        for seq in range(at.victim.node.frontier.logs[log_id].highest_seq + 1):
+            entries += await at.victim.read_entry(log_id, seq)
+    bodies = [entry.body for entry in map(decode_entry, entries) if entry.kind == Kind.FORK_PROOF]
+    return [check_fork_proof(body, at.venue.root) for body in bodies]
 
 
 async def _until_held(at: Scene, log_id: bytes, target: Position) -> None:
@@ -384,10 +404,9 @@ async def test_flood_of_made_up_heads_of_one_log_is_kept_short(tmp_path: Path) -
         for _ in range(8):
             heads = [(log_id, Position(7, secrets.token_bytes(32))) for _ in range(limits.ANNOUNCE_LOGS_PER_FRAME_MAX)]
             await raw.send_messages([messages.Announce(tuple(heads))])
-        await raw.send_messages([messages.Digest(bytes(32))])
-        await raw.receive(messages.Buckets)
+        await raw.wait_until_handled()
         offers = [len(wanted.offers) for wanted in at.victim.node._fetches._logs.values()]
-        assert sum(offers) <= limits.BRANCHES_PER_LOG_MAX
+        assert 0 < sum(offers) <= limits.BRANCHES_PER_LOG_MAX
         await at.expect_unharmed()
 
 
@@ -396,8 +415,7 @@ async def test_plans_that_answer_no_want_are_not_shown_to_anybody(tmp_path: Path
         notices = at.victim.subscribe()
         raw = await at.greeted(at.attacker())
         await raw.send_messages([messages.TransferPlan(secrets.token_bytes(16), 10**9, 10**12)] * 1000)
-        await raw.send_messages([messages.Digest(bytes(32))])
-        await raw.receive(messages.Buckets)
+        await raw.wait_until_handled()
         waiting = notices.statistics().current_buffer_used
         seen = [notices.receive_nowait() for _ in range(waiting)]
         assert waiting < 10

@@ -64,7 +64,7 @@ async def test_revoked_peer_that_dials_again_is_told_why_and_nothing_else(tmp_pa
         identity = load_identity(at.directory / f"raw-{mallory.certificate.serial}")
         again = RawLink(await at.tls(client_context(identity)), mallory)
         await again.send(hello(at.venue))
-        first = await again._next()
+        first = await again.receive_next()
         assert isinstance(first, Bye)
         assert "revoked" in first.reason
         with suppress(trio.BrokenResourceError):

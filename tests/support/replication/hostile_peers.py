@@ -26,13 +26,14 @@ from mesh.replication.messages import (
     BatchMessage,
     Hello,
     Message,
+    Missing,
     Want,
     decode_message,
     encode_message,
 )
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.net.tls import client_context
+from mesh.shell.net.tls import EXTENDED_PROTOCOL, INSTANCE_BYTES, client_context, exchange_instances
 from tests.support.deadline import DEADLINE_S
 from tests.support.factory import EnrolledDevice, LogWriter, Venue
 
@@ -80,10 +81,17 @@ class Scene:
         for stream in self._connections:
             stream.socket.close()
 
-    async def link(self, device: EnrolledDevice) -> RawLink:
+    async def link(self, device: EnrolledDevice, *, is_extended: bool = False) -> RawLink:
         """Open a TLS connection as `device`, without sending a hello."""
         directory = device.write_directory(self.directory / f"raw-{device.certificate.serial}")
-        return RawLink(await self.tls(client_context(load_identity(directory))), device)
+        context = client_context(load_identity(directory))
+        if is_extended:
+            context.set_alpn_protocols([EXTENDED_PROTOCOL])
+        stream = await self.tls(context)
+        if is_extended:
+            await stream.do_handshake()
+            await exchange_instances(stream, bytes(INSTANCE_BYTES))
+        return RawLink(stream, device)
 
     async def tls(self, context: ssl.SSLContext) -> trio.SSLStream[trio.SocketStream]:
         return trio.SSLStream(await self.tcp(), context)
@@ -145,7 +153,7 @@ class RawLink:
     async def receive(self, kind: type[Message]) -> Message:
         """Return the next message of this type, skipping others."""
         while True:
-            message = await self._next()
+            message = await self.receive_next()
             if isinstance(message, kind):
                 return message
 
@@ -157,7 +165,12 @@ class RawLink:
             if message.log_id == log_id:
                 return message
 
-    async def _next(self) -> Message:
+    async def wait_until_handled(self) -> None:
+        """Wait until the victim has handled all earlier messages, by asking for a reply that it never volunteers."""
+        await self.send_messages([Want(bytes(16), Position(0, bytes(32)), ())])
+        await self.receive(Missing)
+
+    async def receive_next(self) -> Message:
         while len(self._buffer) < 4 or len(self._buffer) < 4 + int.from_bytes(self._buffer[:4], "big"):
             data = await self.stream.receive_some(65_536)
             assert data, "the victim ended the link"
