@@ -38,6 +38,10 @@ ROLE_NAMES: Final = {role: role.value for role in Role} | {Role.READER: "bar reg
 _TONES: Final = {"active": "good", "waiting": "warning", "no_contact": "warning", "silent": "alarm", "revoked": "bad"}
 
 
+def name_roles(roles: frozenset[Role]) -> list[str]:
+    return sorted(ROLE_NAMES[role] for role in roles)
+
+
 @dataclass(frozen=True, slots=True)
 class DeviceRow:
     name: str
@@ -72,7 +76,7 @@ class DeviceRow:
 
     @property
     def role_names(self) -> list[str]:
-        return sorted(ROLE_NAMES[role] for role in self.roles)
+        return name_roles(self.roles)
 
     def matches(self, query: Mapping[str, str]) -> bool:
         search = folded_name(plain_name(query.get("search", "")))

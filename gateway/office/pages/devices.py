@@ -10,7 +10,7 @@ from typing import Final
 
 import trio
 
-from gateway.office.device_rows import ROLE_NAMES, STATES, device_rows
+from gateway.office.device_rows import ROLE_NAMES, STATES, device_rows, name_roles
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.this_computer import own_zone
 from gateway.office.problem_rows import ProblemRow, ProblemRows
@@ -195,6 +195,7 @@ def _codes_page(form: Submission, invitations: Sequence[InvitationResult], notes
     root = open_authority(form.venue / AUTHORITY_DIRECTORY).root
     invited = format_list([place.name for place, *_ in slips], _DEVICES_NAMED_MAX)
     context.setdefault("summary", f"Created a join code for {invited}." if slips else "No device needed a join code.")
+    context["name_roles"] = name_roles
     return Page("join_codes.html", notes=notes, root=root, joining=form.office.joining, port=port, **context)
 
 

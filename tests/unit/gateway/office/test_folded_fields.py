@@ -74,5 +74,5 @@ def test_settings_unfold_once_they_are_set(browser):
 def test_device_is_not_asked_for_the_only_zone(browser):
     page = browser.get("/devices")
     assert {*asked(page, "/devices/add")} == {"name", "kind"} and "Add your first device" in page.text
-    assert "reader in north" in browser.submit(page, "/devices/add", name="Bar", kind="bar").text
+    assert "Bar register in north" in browser.submit(page, "/devices/add", name="Bar", kind="bar").text
     assert "Add your first device" not in browser.get("/devices").text
