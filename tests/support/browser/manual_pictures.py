@@ -13,6 +13,7 @@ from tests.support.browser.festival import Frame, MousePage
 from tests.support.browser.festival_pictures import open_for_picture, remove_sample_notices, visit
 from tests.support.browser.office import CASE_LINK, REGISTER_LINK, OfficeUser
 from tests.support.browser.touch_screen import Fingers
+from tests.support.deadline import DEADLINE_S
 from tests.support.office import running_office
 from tests.support.wording import Button, Courier
 
@@ -31,11 +32,19 @@ LINKED_PAGES = {
     "device": ("devices", "?device="),
 }
 """By name, the page to open first, if any, and a part of the link to follow."""
+LAST_ELEMENTS = {
+    "closing": ".closing-part + .closing-part .steps > li",
+    "device": ".tasks",
+    "wristband": "#lookup",
+}
+"""By name, the element down to which a picture extends, where the manual describes more than fits `OFFICE_SIZE`."""
 CASH_IN_DRAWERS = {"Till": "200", "Main Bar": "150", "Beach Bar": "150"}
 
 
 def save(data, path):
-    Image.open(BytesIO(base64.b64decode(data))).convert("RGB").quantize(128).save(path, optimize=True)
+    image = Image.open(BytesIO(base64.b64decode(data))).convert("RGB")
+    # Unlike the default method, this one keeps colours that cover few pixels, such as that of a green tick.
+    image.quantize(64, Image.Quantize.MAXCOVERAGE, kmeans=1000).save(path, optimize=True)
     assert path.stat().st_size <= BYTES_MAX, f"{path.name} takes {path.stat().st_size} bytes"
 
 
@@ -43,6 +52,12 @@ def picture_element(page, selector, width, path):
     box = page.until(f"document.querySelector({selector!r}).getBoundingClientRect().toJSON()")
     clip = {key: box[key] for key in ("x", "y", "width", "height")} | {"scale": width / box["width"]}
     save(page.call("Page.captureScreenshot", clip=clip)["data"], path)
+
+
+def extend_window(page, selector):
+    """Make the window end just below the first element that matches."""
+    bottom = page.run(f"document.querySelector({selector!r}).getBoundingClientRect().bottom")
+    page.resize(OFFICE_WIDTH, round(bottom) + 12)
 
 
 def picture_new_event(browser, directory, output):
@@ -58,8 +73,7 @@ def picture_new_event(browser, directory, output):
         user = OfficeUser(page)
         user.see_element(REGISTER_LINK)
         user.see_step("devices", "done")
-        bottom = page.run("document.querySelector('#this-computer').getBoundingClientRect().bottom")
-        page.resize(OFFICE_WIDTH, round(bottom) + 12)
+        extend_window(page, "#this-computer")
         save(page.screenshot(), output / "office-checklist.png")
         page.resize(OFFICE_WIDTH, 480)
         user.open("/backup")
@@ -78,7 +92,7 @@ def picture_rehearsal(browser, directory, output):
         office.submit(office.get("/"), "/create", name="Riverside Festival", keep_ledger=None, be_register=None)
         office.confirm(office.submit(office.get("/lists"), "/lists/prices", list=prices))
         office.submit(office.get("/rehearsal"), "/rehearsal/start")
-        address = office.wait_for("/rehearsal", "Open the rehearsal", deadline_s=WAIT_S_MAX).links[-2]
+        address = office.wait_for("/rehearsal", "Open the rehearsal", deadline_s=WAIT_S_MAX + DEADLINE_S).links[-2]
         page = browser.open(address, 1280, 800, kind=MousePage)
         page.call("Page.bringToFront")
         page.until("document.body.classList.contains('practice')")
@@ -177,10 +191,17 @@ def picture_office_pages(page, origin, output):
     page.resize(*OFFICE_SIZE)
     for path in OFFICE_PAGES:
         open_for_picture(page, origin + path)
-        save(page.screenshot(), output / f"office-{path.rpartition('/')[2]}.png")
+        picture_office_page(page, path.rpartition("/")[2], output)
     for name, (path, link) in LINKED_PAGES.items():
         if path:
             open_for_picture(page, origin + path)
         selector = f"main a[href*='{link}']"
         open_for_picture(page, page.run(f"document.querySelector({selector!r}).href"))
-        save(page.screenshot(), output / f"office-{name}.png")
+        picture_office_page(page, name, output)
+
+
+def picture_office_page(page, name, output):
+    if name in LAST_ELEMENTS:
+        extend_window(page, LAST_ELEMENTS[name])
+    save(page.screenshot(), output / f"office-{name}.png")
+    page.resize(*OFFICE_SIZE)
