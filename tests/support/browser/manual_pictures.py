@@ -168,6 +168,7 @@ def picture_closing(page, origin, output):
     user.see_step("bars", "done")
     user.submit("/closing/end")
     user.confirm()
+    user.see("Connected")
     user.submit("/closing/settle")
     remove_sample_notices(page)
     save(page.screenshot(), output / "office-open-items.png")
