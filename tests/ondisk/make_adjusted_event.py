@@ -1,4 +1,4 @@
-"""Record ticket credit, adjustments and split payouts of e6bce949: `python -m tests.ondisk.make_adjusted_event`.
+"""Record ticket credit, adjustments and split payouts of 0.3: `python -m tests.ondisk.make_adjusted_event`.
 
 The result, `events/e6bce949-adjusted.tar.gz`, is committed. Never regenerate it. Its keys protect nothing.
 `test_adjusted_event.py` states what each guest paid and received.

@@ -1,4 +1,4 @@
-"""Record a night of 73e99c44 with clones, losses and a revocation: `python -m tests.ondisk.make_disputed_event`.
+"""Record a night of 0.2a with clones, losses and a revocation: `python -m tests.ondisk.make_disputed_event`.
 
 It needs PostgreSQL. The result, `events/73e99c44-disputed.tar.gz`, is committed. Never regenerate it. Its keys protect
 nothing. `test_disputed_event.py` states what each guest paid and received.

@@ -1,4 +1,4 @@
-"""Record two nights of f832ccff and their payouts: `python -m tests.ondisk.make_finished_event`.
+"""Record two nights of 0.2b and their payouts: `python -m tests.ondisk.make_finished_event`.
 
 The result, `events/f832ccff-finished.tar.gz`, is committed. Never regenerate it. Its keys protect nothing.
 `test_finished_event.py` states what each guest paid and received.

@@ -1,4 +1,4 @@
-"""Record an evening that 68aeeda reported wrongly: `python -m tests.ondisk.make_miscounted_event`.
+"""Record an evening that 0.1b reported wrongly: `python -m tests.ondisk.make_miscounted_event`.
 
 The result, `events/68aeeda-miscounted.tar.gz`, is committed. Never regenerate it. Its keys protect nothing.
 `test_miscounted_event.py` states the correct totals.

@@ -1,7 +1,7 @@
 """Record a ledger in this version's PostgreSQL schema: `python -m tests.ondisk.make_postgres_ledger`.
 
 Run it once per schema version, and commit `postgres_ledgers/VERSION.sql.gz`. Never regenerate it. The ledger is that
-of the recorded event of 68aeeda, so that `test_released_events.py` can continue the event.
+of the recorded event of 0.1b, so that `test_released_events.py` can continue the event.
 """
 
 import gzip

@@ -1,4 +1,4 @@
-"""Record accepted voids, bars' adjustments and a reopening of 24ce76de: `python -m tests.ondisk.make_reopened_event`.
+"""Record accepted voids, bars' adjustments and a reopening of 0.4: `python -m tests.ondisk.make_reopened_event`.
 
 The result, `events/24ce76de-reopened.tar.gz`, is committed. Never regenerate it. Its keys protect nothing.
 `test_reopened_event.py` states what each guest paid and received.

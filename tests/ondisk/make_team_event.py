@@ -1,4 +1,4 @@
-"""Record bars, a shared office and accounting rules 6 of 632745f3: `python -m tests.ondisk.make_team_event`.
+"""Record bars, a shared office and rules 6, shortly before 0.4: `python -m tests.ondisk.make_team_event`.
 
 The result, `events/632745f3-team.tar.gz`, is committed. Never regenerate it. Its keys protect nothing.
 `test_team_event.py` states what each guest paid and received.

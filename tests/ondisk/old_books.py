@@ -1,6 +1,6 @@
-"""Logs for which the ledger of 13490da disagreed with the readers. Its ledger is in `003_old_books/`.
+"""Logs for which the ledger of 0.1a disagreed with the readers. Its ledger is in `003_old_books/`.
 
-It was recorded in a checkout of 13490da, with the version of this file that is in 68aeeda::
+It was recorded in a checkout of 0.1a, with the version of this file that is in 0.1b::
 
     python -m tests.ondisk.old_books DIRECTORY
 """

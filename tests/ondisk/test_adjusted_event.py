@@ -1,4 +1,4 @@
-"""Ticket credit, adjustments and split payouts of e6bce949 open whole, and continue. See `make_adjusted_event.py`.
+"""Ticket credit, adjustments and split payouts of 0.3 open whole, and continue. See `make_adjusted_event.py`.
 
 Bar A belongs to a trader who pays 10 % commission, and who was granted 4.00 for a power cut. Gate B was lost.
 

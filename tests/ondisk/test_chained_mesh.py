@@ -109,7 +109,7 @@ def test_outbox_migrates_whole_even_if_that_is_interrupted(mesh):
 
 
 async def test_map_continues_through_the_folder(mesh):
-    assert (mesh / "north" / MAPS_FILE).exists()  # Before 632745f3 it has no checksum, and is rebuilt.
+    assert (mesh / "north" / MAPS_FILE).exists()  # Before 0.4 it has no checksum, and is rebuilt.
     async with open_node(mesh / "north", host=HOST) as north, open_node(mesh / "south", host=HOST) as south:
         stock = await north.map("stock")
         assert stock == {"beer": 23, "wine": 6}

@@ -1,4 +1,4 @@
-"""Two nights of f832ccff and their payouts open whole, and continue. See `make_finished_event.py`.
+"""Two nights of 0.2b and their payouts open whole, and continue. See `make_finished_event.py`.
 
 Each guest paid 20.00 in cash onto a keyed wristband, at the bar of a trader who pays 10 % commission.
 

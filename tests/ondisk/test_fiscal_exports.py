@@ -1,6 +1,6 @@
 """Stored archives of `tapmesh fiscal export` still pass `fiscal check`.
 
-Both are exports of `events/68aeeda.tar.gz`: format 2 by f8b2cc6e, and format 3 with `--decimal-comma`.
+Both are exports of `events/68aeeda.tar.gz`: format 2 by a build before 0.2a, and format 3 with `--decimal-comma`.
 """
 
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""An evening that 68aeeda reported wrongly gives the correct totals today. See `make_miscounted_event.py`.
+"""An evening that 0.1b reported wrongly gives the correct totals today. See `make_miscounted_event.py`.
 
 Receipt  Cashier  Lines                                           Payments
 1        Anna     2 beers 10.00, 2 cups 4.00                      wristband 14.00

@@ -1,4 +1,4 @@
-"""A ledger of release 13490da is rebuilt once, atomically and with a notice, when it is first opened."""
+"""A ledger of release 0.1a is rebuilt once, atomically and with a notice, when it is first opened."""
 
 from __future__ import annotations
 

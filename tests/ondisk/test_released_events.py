@@ -31,7 +31,7 @@ def event(request, tmp_path):
 def test_reports_are_those_of_the_released_version(event):
     for command, device, recorded in json.loads((event.directory / "reports.json").read_bytes()):
         if command == "settlement show" and "vouchers_minor" not in recorded[0]["sold"][0]:
-            # 68aeeda left out a voucher of 6.00, and cash sales of 20.80 less a refund of 6.00.
+            # 0.1b left out a voucher of 6.00, and cash sales of 20.80 less a refund of 6.00.
             recorded[0]["sold"][0]["owed_minor"] += 600
             recorded[0]["cash"][0]["box_minor"] += 1480
         assert_same_json(event.report(command, device), recorded, command)

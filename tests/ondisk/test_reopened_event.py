@@ -1,4 +1,4 @@
-"""Accepted voids, bars' adjustments and a reopening of 24ce76de open whole, and continue. See `make_reopened_event.py`.
+"""Accepted voids, bars' adjustments and a reopening of 0.4 open whole, and continue. See `make_reopened_event.py`.
 
 Each guest paid in 20.00. The register Mobile moved from the organiser's bar Main to Truck, whose trader Tess pays 10 %
 commission. Three guests left while their sale was being voided, and the office accepted those voids.

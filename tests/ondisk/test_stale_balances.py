@@ -1,4 +1,4 @@
-"""An upgrade corrects the balances that 24ce76de stored wrongly, and rebuilds no ledger that is right."""
+"""An upgrade corrects the balances that 0.4 stored wrongly, and rebuilds no ledger that is right."""
 
 import os
 import pickle

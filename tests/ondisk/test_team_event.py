@@ -1,4 +1,4 @@
-"""Bars, the shared office and accounting rules 6 of 632745f3 open whole, and continue. See `make_team_event.py`.
+"""Bars, the shared office and rules 6 from shortly before 0.4 open whole, and continue. See `make_team_event.py`.
 
 A beer costs 6.50 at the organiser's bar Main, and 7.00 at Tess's Truck, plus 2.00 for the cup. The register Mobile,
 which is no till, moved from Main to Truck after its first sale.

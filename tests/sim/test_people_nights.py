@@ -51,7 +51,7 @@ def test_episode(name):
     assert_no_violation(two_bars(EPISODES[name]))
 
 
-@pytest.mark.parametrize("release", ["73e99c44", "68aeeda"])
+@pytest.mark.parametrize("release", ["0.2a", "0.1b"])
 def test_two_nights_with_an_earlier_release_and_a_spare(release):
     assert_no_violation(replace(two_bars(TWO_NIGHTS), releases=("current", release), has_spare=True))
 

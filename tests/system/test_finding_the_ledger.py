@@ -59,7 +59,7 @@ def sales_minor(directory):
 
 @pytest.mark.journey
 def test_one_device_is_gateway_and_ledger_through_a_power_cut_and_a_restore(tmp_path, stack):
-    """The bar runs 73e99c44, which must accept the new configuration fields and this signer."""
+    """The bar runs 0.2a, which must accept the new configuration fields and this signer."""
     office = create_office(tmp_path / "event")
     edited = run_ok(VENUE, "edit", "--venue", office, "--ledger", f"{HOST}:1")  # The gateway's own ledger goes first.
     assert "WARNING: this office does not reach the ledger" in edited

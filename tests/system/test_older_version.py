@@ -33,7 +33,7 @@ SPLITTING_RELEASES = RELEASES[RELEASES.index("e6bce949") :]
 
 
 def snapshot(books: Path) -> Path:
-    """Copy a running ledger. The `show` of 13490da reads without a transaction, and can fail during a write."""
+    """Copy a running ledger. The `show` of 0.1a reads without a transaction, and can fail during a write."""
     copy = books.with_name("snapshot")
     shutil.rmtree(copy, ignore_errors=True)
     shutil.copytree(books, copy, ignore=shutil.ignore_patterns("settlement.db*"))

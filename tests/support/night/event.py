@@ -142,7 +142,7 @@ class Bar:
 
 
 class ReleasedBar(Bar):
-    """A reader of 73e99c44. One of 68aeeda does the same, but can only `stop`."""
+    """A reader of 0.2a. One of 0.1b does the same, but can only `stop`."""
 
     def open_log(self, lane):
         self.logs.append(self.event.open(self.device, lane, self.logs))

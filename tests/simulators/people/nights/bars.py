@@ -99,7 +99,7 @@ class Bar(Station):
 
 
 class BarWithoutClose(Bar):
-    """A reader of 68aeeda. Its logs state no night, and it signs only an END when it stops."""
+    """A reader of 0.1b. Its logs state no night, and it signs only an END when it stops."""
 
     def shown_night(self) -> int | None:
         return None
@@ -122,7 +122,7 @@ class BarWithoutClose(Bar):
 
 
 class BarWithoutNumbers(BarWithoutClose):
-    """A reader of 73e99c44. It infers nights, and also signs a CLOSE when it stops."""
+    """A reader of 0.2a. It infers nights, and also signs a CLOSE when it stops."""
 
     _archives_seen: int
 
@@ -173,4 +173,4 @@ class BarWithoutNumbers(BarWithoutClose):
         self.finish(Lane.MONEY)
 
 
-RELEASES: Final[dict[str, type[Bar]]] = {"current": Bar, "73e99c44": BarWithoutNumbers, "68aeeda": BarWithoutClose}
+RELEASES: Final[dict[str, type[Bar]]] = {"current": Bar, "0.2a": BarWithoutNumbers, "0.1b": BarWithoutClose}

@@ -68,9 +68,7 @@ class History:
 
 def draw_history(seed: int) -> History:
     rng = random.Random(f"nights {seed}")
-    releases = ("current", rng.choice(("current",) * 4 + ("73e99c44", "68aeeda")), "current")[
-        : rng.choice((1, 2, 2, 2, 3))
-    ]
+    releases = ("current", rng.choice(("current",) * 4 + ("0.2a", "0.1b")), "current")[: rng.choice((1, 2, 2, 2, 3))]
     has_spare = len(releases) < 3 and rng.random() < 0.3
     themes = {"routine", *(name for name in EVENING if rng.random() < 0.45)}
     steps: list[Step] = []

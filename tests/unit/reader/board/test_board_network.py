@@ -214,7 +214,7 @@ def test_access_point_keeps_its_radio_and_the_saved_network_takes_the_other(bar)
 
 
 def set_up_as_released(bar):
-    """Leave the access point's files and units as f832ccff did."""
+    """Leave the access point's files and units as 0.2b did."""
     bar.write("/etc/tapmesh/board.toml", bar.read("/etc/tapmesh/board.toml") + 'phones = "192.168.84.1:80"\n')
     bar.write("/etc/tapmesh/dnsmasq.conf", (TREE / "deploy/access-point/dnsmasq.conf").read_text() + "# Mine\n")
     bar.write("/etc/hostapd/wlan0.conf", "ssid=Old\nwpa_passphrase=old secret\ninterface=wlan0\nieee80211w=1\n# Mine\n")

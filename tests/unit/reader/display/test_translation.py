@@ -95,7 +95,7 @@ def test_english_start_up_does_not_import_babel():
 
 def test_every_displayed_key_of_the_released_german_file_is_still_used():
     data = (GERMAN / "german.toml").read_bytes()
-    assert hashlib.sha256(data).hexdigest().startswith("ce599383be1d37ed"), "this is the file of release 68aeeda"
+    assert hashlib.sha256(data).hexdigest().startswith("ce599383be1d37ed"), "this is the file of release 0.1b"
     sentences = {one for text in wordings() for one in split_sentences(text)}
     used = {key_of(wording) for sentence in sentences for wording in (sentence, original_wording(sentence))}
     unused = tomllib.loads(data.decode()).keys() - used

@@ -124,7 +124,7 @@ def test_address_and_bic_are_written_if_either_bank_is_outside_the_eea(payer, pa
 
 
 def test_files_of_the_first_terms_keep_their_bytes():
-    """The hash is of what f832ccff writes for these claims."""
+    """The hash is of what 0.2b writes for these claims."""
     names = "Ευάγγελος Παππούς", "ΠΑΠΠΟΥΣ Хмельницький", "Щ" * 70, "Jörg Müßig"
     sepa = [Transfer(bytes(16), parse_payee(name, BRITISH, "NWBKGB2L"), 1, "Wristband, Γιορτή") for name in names]
     other = Transfer(bytes(16), parse_payee("Щерю", "021000021/1234-5", "CHASUS33", "1 Main St"), 1, "Γιορτή")
