@@ -12,7 +12,11 @@ from tests.ondisk.make_checkpointed_mesh import identify, read_events, read_memb
 from tests.ondisk.make_library_mesh import HOST
 from tests.support.processes.event import unpack_event
 
-FORMATS = {"f3c1a74c": "19-7d637053d26c mesh.node 3", "457151c3": "21-d17ed72fe1c7 mesh.node 3"}
+FORMATS = {
+    "f3c1a74c": "19-7d637053d26c mesh.node 3",
+    "457151c3": "21-d17ed72fe1c7 mesh.node 3",
+    "535a43f4": "21-d17ed72fe1c7 mesh.node 3",
+}
 """The format of each release's checkpoint. Only the current one is used as stored."""
 
 

@@ -34,6 +34,7 @@ UNVERSIONED_ARCHIVES = {
     "8ee07756-crew": 4,
     "f3c1a74c-crew": 4,
     "457151c3-laptop": 5,
+    "535a43f4-laptop": 5,
     "535a43f4-issued": 5,
 }
 """The version of each recording whose archives state none."""

@@ -29,11 +29,11 @@ from tests.support.processes.programs import eventually
 pytestmark = pytest.mark.full
 
 
-@pytest.fixture
-def event(tmp_path, monkeypatch):
+@pytest.fixture(params=["457151c3", "535a43f4"])
+def event(request, tmp_path, monkeypatch):
     monkeypatch.setenv("TZ", "UTC")
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-    with TeamFestival(unpack_event("457151c3-laptop", tmp_path).directory) as unpacked:
+    with TeamFestival(unpack_event(f"{request.param}-laptop", tmp_path).directory) as unpacked:
         yield unpacked
 
 

@@ -17,6 +17,7 @@ pytestmark = pytest.mark.full
         ("8ee07756-crew", "hosted-backup.tar.gz", "ledger"),
         ("f3c1a74c-crew", "hosted-backup.tar.gz", "ledger"),
         ("457151c3-laptop", "backup.tar.gz", "separate-ledger"),
+        ("535a43f4-laptop", "backup.tar.gz", "separate-ledger"),
     ],
 )
 def test_backup_opens_as_a_copy(tmp_path, recording, name, ledger):

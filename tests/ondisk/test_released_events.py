@@ -16,9 +16,10 @@ from tests.ondisk.figures import assert_same_json
 from tests.support.processes.deployment import use_database
 from tests.support.processes.event import phone_address, unpack_event
 from tests.support.processes.programs import eventually
+from tests.support.releases import PREVIOUS_RELEASE
 from tests.support.settlement.postgres import postgres
 
-LATER_RELEASES = ("73e99c44", "183df5ac", "b224908f", "ee4fa9aa", "457151c3")
+LATER_RELEASES = ("73e99c44", "183df5ac", "b224908f", "ee4fa9aa", "457151c3", "535a43f4")
 """These also stored fiscal exports, and itemised sales in their backend."""
 
 
@@ -26,6 +27,10 @@ LATER_RELEASES = ("73e99c44", "183df5ac", "b224908f", "ee4fa9aa", "457151c3")
 def event(request, tmp_path):
     with unpack_event(request.param, tmp_path) as unpacked:
         yield unpacked
+
+
+def test_previous_release_is_recorded_at_its_final_commit():
+    assert PREVIOUS_RELEASE in LATER_RELEASES, f"Run `python -m tests.ondisk.make_event {PREVIOUS_RELEASE}`"
 
 
 def test_reports_are_those_of_the_released_version(event):

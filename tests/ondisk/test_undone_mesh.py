@@ -16,9 +16,9 @@ pytestmark = pytest.mark.full
 NOTES = {"diary": DIARY, "report": "All dry today", "warden": "north", "position": [47.1, 8.5]}
 
 
-@pytest.fixture
-def mesh(tmp_path):
-    return unpack_event("457151c3-undone", tmp_path).directory
+@pytest.fixture(params=["457151c3", "535a43f4"])
+def mesh(request, tmp_path):
+    return unpack_event(f"{request.param}-undone", tmp_path).directory
 
 
 @pytest.mark.parametrize("has_snapshot", [True, False], ids=["as stored", "rebuilt"])
