@@ -16,9 +16,10 @@ from tests.ondisk.figures import assert_same_json
 from tests.support.processes.deployment import use_database
 from tests.support.processes.event import phone_address, unpack_event
 from tests.support.processes.programs import eventually
+from tests.support.releases import PREVIOUS_RELEASE
 from tests.support.settlement.postgres import postgres
 
-LATER_RELEASES = ("73e99c44", "183df5ac", "b224908f", "ee4fa9aa", "457151c3")
+LATER_RELEASES = ("73e99c44", "183df5ac", "b224908f", "ee4fa9aa", "457151c3", "535a43f4")
 """These also stored fiscal exports, and itemised sales in their backend."""
 
 
@@ -28,10 +29,14 @@ def event(request, tmp_path):
         yield unpacked
 
 
+def test_previous_release_is_recorded_at_its_final_commit():
+    assert PREVIOUS_RELEASE in LATER_RELEASES, f"Run `python -m tests.ondisk.make_event {PREVIOUS_RELEASE}`"
+
+
 def test_reports_are_those_of_the_released_version(event):
     for command, device, recorded in json.loads((event.directory / "reports.json").read_bytes()):
         if command == "settlement show" and "vouchers_minor" not in recorded[0]["sold"][0]:
-            # 68aeeda left out a voucher of 6.00, and cash sales of 20.80 less a refund of 6.00.
+            # 0.1b left out a voucher of 6.00, and cash sales of 20.80 less a refund of 6.00.
             recorded[0]["sold"][0]["owed_minor"] += 600
             recorded[0]["cash"][0]["box_minor"] += 1480
         assert_same_json(event.report(command, device), recorded, command)
