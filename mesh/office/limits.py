@@ -94,8 +94,8 @@ LIMITS: Final = (
     _cap(
         "bar_returns",
         "--bar-returns",
-        "Deposit returns per reader and night",
-        "Maximum total of deposits that one reader or till returns per night, by any payment method.",
+        "Deposit returns per register and night",
+        "Maximum total of deposits that one register returns per night, by any payment method.",
     ),
     _cap("copy", "--copy-cap", "Reimbursement per cloned wristband", "Maximum reimbursement for a cloned wristband."),
 )

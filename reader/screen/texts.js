@@ -202,5 +202,5 @@ export const TEXTS = {
   silent: _("Touch the screen to turn on sound"),
   wrongKey: [_("Access denied"), _("This screen is not connected."), _("Open the address that the reader prints when it starts.")],
   elsewhere: [_("Too many screens"), "", _("This reader is open on too many screens. Touch here to use this one.")],
-  noReader: [_("One moment"), _("One moment, please."), _("The reader is not responding, so nothing can be charged. This page reconnects automatically.")],
+  noReader: [_("One moment"), _("One moment, please."), _("The register is not responding, so nothing can be charged. This page reconnects automatically.")],
 };

@@ -255,7 +255,7 @@ def test_keypad_sales_are_durable_once_approved(device: Path, field: NfcField, b
         staff.sees("green", Headline.PAID)
         selling.kill()
     assert amounts_stored(device)[-2:] == [2000, 650]
-    staff.reads("The reader is not responding")
+    staff.reads("The register is not responding")
     with reader(device, field.port, screen["port"]) as again:
         again.until("screen")
         # If the kill preceded the record that PAID was shown, it is shown again and the wristband must leave first.

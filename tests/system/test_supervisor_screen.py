@@ -87,7 +87,7 @@ def test_prompt_that_outlasts_its_request_approves_nothing(tmp_path, require_pro
         staff.reads("Supervisor's PIN: Refund of a sale EUR 60.00")
 
         bar.program.kill()
-        staff.reads("The reader is not responding")
+        staff.reads("The register is not responding")
         bar.start(f"--screen={screen['port']}", nfc=False)
         staff.sees("plain", Headline.READY)
         enter(staff, "Supervisor's PIN: Refund of a sale EUR 60.00", "8264", "Approve")

@@ -97,7 +97,7 @@ def test_unpaid_order_survives_reloads_a_decline_other_guests_and_restarts(regis
     staff.choose("Resume")
     staff.reads("1 x EUR 1.50")
     bar.program.kill()
-    staff.reads("The reader is not responding")
+    staff.reads("The register is not responding")
     register.start()
     staff.reads("Not paid: 15.50")
     assert bar.request("cash")["notice"] == "nothing_to_pay", "the order is not armed by itself"
