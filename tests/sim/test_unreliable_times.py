@@ -428,13 +428,15 @@ def test_credit_for_a_top_up_that_a_fast_clock_dates_after_the_write_off(ahead_s
         assert close(event) == (paid, risks)
 
 
+@pytest.mark.parametrize("opens_alone", [False, True], ids=["together", "alone"])
 @pytest.mark.parametrize("ahead_s", [0, 3 * HOUR_S], ids=["right", "fast"])
-def test_fast_clock_does_not_make_a_lost_till_count_as_found(ahead_s):
+def test_fast_clock_does_not_make_a_lost_till_count_as_found(ahead_s, opens_alone):
+    """If it opens alone, the office knows no second night, so the close of the first is the till's newest."""
     with after("top_up=60") as event:
         set_clock(event.devices[1], 1000 * ahead_s)
         close_first_night(event)
         play(event, "connect_all partition@B")
-        for station in event.devices:
+        for station in [event.devices[1]] if opens_alone else event.devices:
             station.open_night()
         play(event, "Bob.top_up@B=50 lose@B write_off")
         closing.gather(event)
