@@ -35,6 +35,8 @@ def _woken_by(future: asyncio.Future[Any]) -> Iterator[asyncio.Future[Any]]:
             yield owner
         # The callbacks of `wait_for`, `gather`, `wait` and `shield` hold a plain future, or their task group does.
         closure = gc.get_referents(*getattr(callback, "__closure__", None) or ())
+        if any(isinstance(held, asyncio.TimerHandle) or held is asyncio.FIRST_COMPLETED for held in closure):
+            continue  # That `wait` can end without this future, and would leave it running.
         for held in (owner, *getattr(callback, "args", ()), *closure):
             waiter = getattr(held, "_on_completed_fut", held)
             if isinstance(waiter, asyncio.Future) and not isinstance(waiter, asyncio.Task):

@@ -22,12 +22,13 @@ from mesh.node.documents.undo_model import Cell, Place, Replay, Value, items_aft
 from mesh.node.documents.undo_plan import UndoPlan, encode_undo_message
 from mesh.node.documents.undo_scope import Scope
 from mesh.node.documents.values import Path, Text, Whole, children_of, operation_id
+from mesh.shell.system.garbage_collector import collection_paused
 
 
 def write_undo(history: History, plan: UndoPlan) -> tuple[Change, dict[Path, list[Any]]]:
     """Add the undo to a separate history. Return the change to store, and the values for which there is no room."""
     scope = Scope(history.graph, plan)
-    with closing(Transaction(history)) as transaction:
+    with collection_paused(), closing(Transaction(history)) as transaction:
         writer = _Writer(transaction, Replay(history.graph, plan, scope), scope)
         root = MapDraft(transaction, ROOT)
         writer.repair(root, ROOT, ())
@@ -68,21 +69,23 @@ class _Writer:
             if operation_id(child) in self._scope.ancestors:
                 self.repair(draft[step], child, (*path, step))
 
-    def _choose(self, place: Place, cell: Cell | None, path: Path) -> list[Value]:
+    def _choose(self, place: Place, cell: Cell | None, path: Path, *, is_copied: bool = False) -> list[Value]:
         """Return what belongs in a place: nothing, a scalar, or the containers to join, of which the last is the base.
 
-        `cell` is where the document has the place now, unless it has to be copied.
+        `cell` is where the document shows the place now, and `is_copied` is for the contents of a container's copy.
         """
         chosen = self._choose_among_kept(place, cell, path)
-        stays = cell and (_shows(cell, chosen[-1]) if chosen else not cell.shown)
-        for lost in self._replay.lost_containers(place, is_rewritten=not stays):
-            self._displace(lost, path)
+        if place.writes:
+            is_overwritten = cell is not None and (not _shows(cell, chosen[-1]) if chosen else cell.shown is not None)
+            lost_at = path if chosen or isinstance(path[-1], str) else (*path[:-1], None)  # As in `conflicts()`.
+            for lost in self._replay.lost_containers(place, is_rewritten=is_copied or is_overwritten):
+                self._displace(lost, lost_at)
         return chosen
 
     def _choose_among_kept(self, place: Place, cell: Cell | None, path: Path) -> list[Value]:
         survivors = self._replay.survivors(place)
-        if not survivors:
-            return []
+        if len(survivors) <= 1:
+            return survivors
         stored = cell or place.cells[-1]
         # Values from joined maps have never replaced each other, and the order of those maps means nothing.
         latest = [value for value in survivors if not any(other.follows(value) for other in survivors)]
@@ -123,12 +126,12 @@ class _Writer:
             return base.scalar
         if base.action is Action.MAKE_MAP:
             places = self._replay.keys(chosen)
-            children = {key: self._choose(place, None, (*path, key)) for key, place in places.items()}
+            children = {key: self._choose(place, None, (*path, key), is_copied=True) for key, place in places.items()}
             return {key: self._copy(child, (*path, key), originals) for key, child in children.items() if child}
         copy_item = _copy_character if base.action is Action.MAKE_TEXT else self._copy
         items: list[Any] = []
         for place in self._replay.items(chosen):
-            if child := self._choose(place, None, (*path, len(items))):
+            if child := self._choose(place, None, (*path, len(items)), is_copied=True):
                 items.append(copy_item(child, (*path, len(items)), originals))
         return Text("".join(items)) if base.action is Action.MAKE_TEXT else items
 

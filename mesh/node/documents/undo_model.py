@@ -195,8 +195,6 @@ class Replay:
 
         Somebody edited each of them while another member replaced it. Writing the place again discards them all.
         """
-        if not place.writes:
-            return
         kept = [value.source for value in reversed(place.writes) if not value.is_undone]
         affected = [value.source for value in place.writes if value.source.change.hash in self._affected]
         for container in _containers_at(place):

@@ -196,6 +196,27 @@ def test_awaiting_a_task_that_was_started_before_the_block_is_a_deadlock(mesh, m
     asyncio.run(main())
 
 
+@pytest.mark.parametrize(
+    "bound", [{"timeout": DEADLINE_S}, {"return_when": asyncio.FIRST_COMPLETED}], ids=["timeout", "first"]
+)
+def test_wait_that_can_end_without_the_task_is_no_deadlock(mesh, monkeypatch, bound):
+    async def main():
+        async with asyncio.timeout(DEADLINE_S), mesh.open("a") as a:
+            document = await notes(a)
+            async with document.edit():
+                holder, child = asyncio.current_task(), asyncio.create_task(put(a, child=1))
+                monkeypatch.setattr(document._lock, "_report", lambda is_delayed: is_delayed and holder.cancel())
+                with pytest.raises(asyncio.CancelledError):
+                    await asyncio.wait([child], **bound)
+                holder.uncancel()
+                monkeypatch.setattr(document._lock, "_report", lambda _: None)
+            await child
+            assert document == {"child": 1}
+
+    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
+    asyncio.run(main())
+
+
 def open_group():
     return trio.open_nursery() if trio.lowlevel.in_trio_task() else asyncio.TaskGroup()
 

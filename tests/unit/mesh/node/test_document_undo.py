@@ -414,6 +414,18 @@ async def test_edited_container_that_was_hidden_is_returned(mesh, mistake):
         assert document == contents
 
 
+async def test_edited_item_that_was_deleted_is_returned_only_once_it_leaves_the_conflicts(mesh):
+    async with members(mesh, tasks=[{"n": 1}, {"n": 2}]) as (a, b, c):
+        await edit(a, lambda root: root["tasks"][0].update(done=True))
+        await edit(b, lambda root: root["tasks"].pop(0))
+        document = await merge(a, b, c)
+        conflicts = {("tasks", None): [{"n": 1, "done": True}]}
+        for mistake in lambda root: root["tasks"].append(3), lambda root: root["tasks"].clear():
+            assert await document.undo([await edit_and_get_entry(a, mistake)]) == {}
+            assert (document["tasks"], document.conflicts()) == ([{"n": 2}], conflicts)
+        assert await document.undo([await edit_and_get_entry(a, lambda root: root.pop("tasks"))]) == conflicts
+
+
 @pytest.mark.parametrize("kind", [dict, list])
 async def test_undo_decodes_only_the_changes_that_wrote_where_its_edit_did(mesh, monkeypatch, kind):
     async with mesh.open("a") as a:
