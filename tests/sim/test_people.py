@@ -284,6 +284,11 @@ def test_cancelled_sales_in_a_row_need_no_decision():
         assert "accept" not in str(play(name))
 
 
+def test_lost_top_up_beside_a_copys_cancelled_sale_is_posted_without_doubt():
+    outcome = play("lost_top_up_is_no_balance_sync")
+    assert Excuse.UNPROVEN_TAP not in outcome.excused
+
+
 def test_withdrawal_is_refunded_during_the_event_once_every_till_has_confirmed_it():
     story = str(assert_no_violation(parse_history(f"{TICKET} cancel_credit import_list refund_safe load")))
     assert story.index("refunds EUR 30.00") < story.index("cancelled in the ticket shop")
