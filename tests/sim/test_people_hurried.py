@@ -76,6 +76,9 @@ STORIES = {
     "purchase_after_a_replacement_is_not": (
         "top_up=50 partition@C lose_wristband ask_at_till thief.buy@C=20 claim_every_number"
     ),
+    "finder_spends_a_top_up_that_the_replacement_lacked": (
+        "top_up@C=2 partition top_up lose_wristband ask_at_till@C thief.buy tills:3 bars:0 ceiling:15000"
+    ),
     "cash_payout_after_a_replacement_is_charged": "top_up=50 partition@B lose_wristband ask_at_till thief.pay_out@B",
     "one_of_two_replacements_is_paid": "top_up=50 partition lose_wristband ask_at_till buy replace_again@B",
     "lost_replacement_is_a_named_loss": (

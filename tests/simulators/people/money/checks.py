@@ -294,6 +294,11 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest) -> None:
     doubted = (one for one in guest.of(Flow.GOODS) if one.place in festival.truth.cutoffs)
     on_copies = sum(one.risk for one in doubted if one.wristband and one.wristband.is_copied)
     blind = Excuse.UNFORESEEABLE.up_to(guest.unforeseeable(guest.deals) + on_copies)
+    if festival.is_hurried:
+        # The venue bears a finder's purchases after a replacement, also of a top-up that the replacement lacked.
+        found = (one for one in guest.of(Flow.GOODS) if one.is_after_replacement and not one.by_owner)
+        beyond = min(layout.copy_cap, -total(found)) - blind.bounds.high
+        excused += Excuse.USE_AFTER_REPLACEMENT.up_to(max(0, beyond))
     told = f"the venue lost {euros(loss)} on {guest.name}'s money, and granted {euros(granted)}"
     festival.require_at_most(loss - granted, excused + blind, Assertion.PAID_ONCE, guest.name, told)
 
