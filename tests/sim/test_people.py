@@ -98,6 +98,10 @@ EPISODES = {
         "Bob.top_up=150 Bob.buy@C!ac Bob.buy@B=30!ac Bob.buy@C!ac Bob.buy@B partition Bob.top_up=90#1 lose revoke "
         "Bob.buy@B=30"
     ),
+    "revoked_tills_replacement_is_lost_too": "Bob.top_up top_up lose revoke replace_register forget_to_open buy lose",
+    "credit_follows_a_stolen_tills_replacement": (
+        "Bob.top_up partition@C#7 partition Bob.top_up@C=30!dc Bob.lose_wristband Bob.ask_at_till steal revoke"
+    ),
     "lost_top_up_is_no_balance_sync": (
         "top_up=100 copy partition thief.buy@C=50!ac thief.buy@C top_up=50 lose check_balance@B ceiling:15000"
     ),

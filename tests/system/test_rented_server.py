@@ -127,7 +127,9 @@ def test_ledger_moves_to_a_server_where_a_guest_claims_and_is_paid(tmp_path, sta
     server.cut_power()
     server.boot()
     ticket = wait_until(lambda: re.search(r'"ticket" value="(\w+)"', visit(laptop, code=CODE)), server.journal)[1]
-    assert "Claim received" in visit(laptop, ticket=ticket, step="confirm", name="Ada", account=IBAN)
+    # The page may have started before the restored ledger began its new epoch. It is unavailable while it loads that.
+    claim = {"ticket": ticket, "step": "confirm", "name": "Ada", "account": IBAN}
+    wait_until(lambda: "Claim received" in visit(laptop, **claim), server.journal)
     at_office(laptop, "tapmesh night end-event --no-mdns")
     assert json.loads(at_office(laptop, "tapmesh payouts run --sign --no-mdns --json 2>/dev/null"))["run"]
     at_office(laptop, f"tapmesh payouts export --no-mdns --name Fest --iban {IBAN} --earlier-runs none --out bank")

@@ -149,7 +149,7 @@ def repay_till(festival: Festival, guest: Guest, deal: Deal, cents: int, wristba
 
 
 def move_remainder(festival: Festival, guest: Guest, reissue: Deal) -> None:
-    """Give a lost till's replacement what is left on the wristband that it replaced."""
+    """Give a lost or stolen till's replacement what is left on the wristband that it replaced."""
     for band in (band for band in guest.wristbands if band.replaced_by is reissue.wristband):
         if reissue.wristband is not None and (cents := festival.payable(band).amount_minor):
             _correct(festival, cents, _wristband(festival, band), _wristband(festival, reissue.wristband))

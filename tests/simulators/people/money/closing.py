@@ -132,6 +132,8 @@ def _correct_drawers(festival: Festival) -> None:
                 replaced = [band for band in guest.wristbands if band is not deal.wristband]
                 adjustments.repay_till(festival, guest, deal, deal.amount, replaced)
                 adjustments.move_remainder(festival, guest, deal)
+            elif not is_lost and not festival.truth.is_trusted(deal, festival.venue.office.name):
+                adjustments.move_remainder(festival, guest, deal)  # A reissue after a cutoff carries nothing over.
         crew.deduct_lost_allowances(festival, guest)
 
 

@@ -182,9 +182,10 @@ def revoke_device(festival: Festival, station: Bar, safe: Position | None) -> No
 @action
 def write_off(festival: Festival, step: Step) -> None:
     """Write the lost readers off for good, which posts the taps that wristbands prove."""
-    for device in (one.certificate for one, safe in festival.missing.items() if safe is None):
-        if device.name not in festival.truth.cutoffs:
-            festival.story.append(f"Office writes off {device.name}")
+    for station in (one for one, safe in festival.missing.items() if safe is None):
+        if station.name not in festival.truth.cutoffs:  # A replacement's certificate has its predecessor's name.
+            device = station.certificate
+            festival.story.append(f"Office writes off {station.name}")
             festival.adjust("night write-off", lambda office, one=device: plan_missing_taps(office, [one]))  # type: ignore[misc]
             complete(sign_off(festival.venue.office.as_device(), [device], SignOffType.LOST))
 

@@ -24,7 +24,7 @@ def check_sales(festival: Festival, tolerance: Tolerance, journal: EventJournal)
     sales = [deal for deal in truth.deals() if deal.flow is Flow.GOODS and deal not in credited]
     doubt = Margin.of_sizes(tolerance.for_organiser())
 
-    def expect(name: str, stated: int, cents: int) -> None:
+    def expect(name: str, stated: int, cents: int, doubt: Margin = doubt) -> None:
         message = f"{name} should be {euros(cents)}, and are {euros(stated)}"
         festival.require_within(stated - cents, doubt, Assertion.SALES_TRUE, "organiser", message)
 
@@ -33,7 +33,11 @@ def check_sales(festival: Festival, tolerance: Tolerance, journal: EventJournal)
 
     takings = ledger.reports.takings().total()
     expect("the sales", takings.turnover_minor, _price(sales) - tolerance.named_as_payouts(truth.deals()))
-    expect("the credits", takings.credits_minor, total(credited))
+    # A lost till's credit counts as a top-up, whoever its trader is.
+    as_top_ups = {deal: excuse for deal, excuse in tolerance.for_drawers().items() if deal in credited}
+    expect(
+        "the credits", takings.credits_minor, total(credited), Margin.of_sizes(as_top_ups | tolerance.for_organiser())
+    )
 
     # Whatever is in doubt, every report must make the same of it.
     report, summary = night_report(festival.office, now_ms=0), closing_summary(ledger)
