@@ -94,9 +94,11 @@ def _wine_server():
     subprocess.run(["wineserver", "--kill"], check=False, **options)
 
 
-def test_library_tests_pass_with_the_command_of_the_github_workflow():
+def test_library_tests_pass_with_the_command_of_the_github_workflow(tmp_path):
     workflow = yaml.safe_load((TREE / ".github/workflows/ci.yml").read_text("utf-8"))
     _, *arguments = shlex.split(workflow["jobs"]["library"]["steps"][-1]["run"])
+    # Otherwise it would clean up the temporary directories of this run, and of other Linux ones.
+    arguments.append(f"--basetemp={windows_path(tmp_path / 'windows')}")
     print(run_python(*arguments).splitlines()[-1])  # noqa: T201
 
 
