@@ -13,8 +13,11 @@ from tests.simulators.people.money.search import draw_history, parse_history, ru
 from tests.support.tiers import seed_sweep
 
 SEEDS = range(1, 1001)
-KNOWN_FAILURES = {683: {Assertion.SALES_TRUE}}
-"""Records net a lost sale with a top-up; see "Known failures" in docs/design/simulator.md."""
+KNOWN_FAILURES = {
+    351: {Assertion.GUEST_WHOLE, Assertion.VERDICT_TRUE},  # A manager writes off a replaced clone's case.
+    683: {Assertion.SALES_TRUE},  # Records net a lost sale with a top-up.
+}
+"""See "Known failures" in docs/design/simulator.md."""
 TICKET = "order_credit=30 import_list"
 OWN_TILL = "place_register#3"
 CLONED = "top_up=50 copy partition@C thief.buy@C=20 buy"

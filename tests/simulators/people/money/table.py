@@ -175,7 +175,6 @@ BLOCKS: Final = ("report_loss", "hand_in", "claim_as_finder", "try_every_way")
 RARE: Final = {
     14: "top_up@A#1 void_top_up@A",
     17: "connect_all top_up Bob.top_up end_event claim#0 Bob.claim#0 sign@A export@A misstate_transfer",
-    21: "top_up@A=150 partition@B " + "copy top_up@A=2 top_up@A=2 " * 5 + "spree@B pay_out@A",
     22: "top_up=300 copy pay_out@B!x thief.pay_out@A",
     23: "top_up@B=300 partition@A copy thief.pay_out@B copy thief.buy@A lose@B revoke",
     24: "order_credit=30 import_list partition@A load@A load@B buy@A=30 lose@A pay_out@B",
@@ -183,6 +182,7 @@ RARE: Final = {
     26: "top_up@A=10 partition@B lose_wristband ask_at_till@B lose@B buy=10 revoke find#0",
     27: "top_up@B=10 buy@A=5!ac top_up@B steal@B#2 top_up@A",
     44: "top_up@A pay_out@A copy top_up@A=30#0!ac thief.buy@A#0 copy refund@A=50!ac thief.buy@A#0 buy@A=5",
+    51: "top_up@A=150 partition@B " + "copy top_up@A=2 top_up@A=2 " * 5 + "spree@B pay_out@A",
     52: "enter_float@A top_up@A=20#4!bc count_drawer@A next_night top_up@B=20",
     53: "enter_float@A top_up@A answer_falsely@A count_drawer@A",
     54: "place_register@A#3 enter_float@A confirm_declined_top_up@A confirm_declined_sale@A count_drawer@A",
