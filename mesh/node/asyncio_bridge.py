@@ -13,8 +13,8 @@ from typing import Any, Generic, TypeVar, TypeVarTuple
 import outcome
 import trio
 
+from mesh.node.asyncio_waits import asyncio_task_awaits
 from mesh.node.calls import Calls, Job, Lock, MakeCalls
-from mesh.node.task_graph import asyncio_task_awaits
 
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")

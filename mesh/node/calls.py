@@ -8,8 +8,6 @@ from typing import Any, Protocol, TypeAlias, TypeVar, TypeVarTuple
 
 import trio
 
-from mesh.node.task_graph import trio_task_awaits
-
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")
 
@@ -124,7 +122,13 @@ class Calls:
 
     def awaits(self, task: Any, other: Any) -> bool:
         """Return True if one of the application's tasks is the other, or is suspended until it ends."""
-        return trio_task_awaits(task, other)
+        while other is not task:
+            nursery = other.parent_nursery
+            # Trio has no public way to tell whether a nursery's block has ended.
+            if nursery is None or not nursery._parent_waiting_in_aexit:  # noqa: SLF001
+                return False
+            other = nursery.parent_task
+        return True
 
     @contextmanager
     def track(self) -> Iterator[None]:

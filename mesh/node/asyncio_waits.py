@@ -1,4 +1,4 @@
-"""Tells whether a task is suspended until another one ends. Neither trio nor asyncio has a public call for that."""
+"""Tells whether an asyncio task is suspended until another one ends, for which asyncio has no public call."""
 
 from __future__ import annotations
 
@@ -6,18 +6,6 @@ import asyncio
 import gc
 from collections.abc import Iterator
 from typing import Any
-
-import trio
-
-
-def trio_task_awaits(task: trio.lowlevel.Task, other: trio.lowlevel.Task) -> bool:
-    """Return True if `task` is `other`, or waits for it at the end of a nursery, perhaps through other tasks."""
-    if task is other:
-        return True
-    nursery = other.parent_nursery
-    if nursery is None or not nursery._parent_waiting_in_aexit:  # noqa: SLF001
-        return False
-    return trio_task_awaits(task, nursery.parent_task)
 
 
 def asyncio_task_awaits(task: asyncio.Future[Any], other: asyncio.Future[Any]) -> bool:
