@@ -15,7 +15,7 @@ from email.parser import HeaderParser
 from pathlib import Path
 from typing import Final
 
-SERIES: Final = "0.6"
+SERIES: Final = "0.7"
 SOURCES: Final = ("pyproject.toml", "mesh", "reader", "gateway", "packaging", "deploy", "docs")
 ARCHIVED_COMMIT: Final = "tools/archived-commit"
 """`git archive` writes the commit's time and hash into this file; see .gitattributes."""
