@@ -16,6 +16,7 @@ FORMATS = {
     "f3c1a74c": "19-7d637053d26c mesh.node 3",
     "457151c3": "21-d17ed72fe1c7 mesh.node 3",
     "535a43f4": "21-d17ed72fe1c7 mesh.node 3",
+    "6b6ee71b": "22-91e78195ee93 mesh.node 3",
 }
 """The format of each release's checkpoint. Only the current one is used as stored."""
 

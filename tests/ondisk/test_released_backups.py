@@ -18,6 +18,7 @@ pytestmark = pytest.mark.full
         ("f3c1a74c-crew", "hosted-backup.tar.gz", "ledger"),
         ("457151c3-laptop", "backup.tar.gz", "separate-ledger"),
         ("535a43f4-laptop", "backup.tar.gz", "separate-ledger"),
+        ("6b6ee71b-laptop", "backup.tar.gz", "separate-ledger"),
     ],
 )
 def test_backup_opens_as_a_copy(tmp_path, recording, name, ledger):

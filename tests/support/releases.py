@@ -16,7 +16,7 @@ from tests.support.prerequisites import unless_system
 
 EARLY_RELEASES = ("13490da", "68aeeda")
 """These predate acknowledgement batches, supplements, receipt prints, quotas and the current automerge."""
-RELEASES = (*EARLY_RELEASES, "73e99c44", "f832ccff", "e6bce949", "24ce76de", "f3c1a74c", "535a43f4")
+RELEASES = (*EARLY_RELEASES, "73e99c44", "f832ccff", "e6bce949", "24ce76de", "f3c1a74c", "535a43f4", "6b6ee71b")
 PREVIOUS_RELEASE = "535a43f4"
 """The release that users upgrade from. It is not the last of `RELEASES` once this version has been added to them."""
 HAS_RELEASED_AUTOMERGE = sys.version_info < (3, 13)
