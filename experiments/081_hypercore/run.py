@@ -21,8 +21,8 @@ from mesh.node import Authority
 from tools.results import TREE, write_result
 
 HERE: Final = Path(__file__).resolve().parent
-PACKAGES: Final = ("hypercore@11.39.5", "fs-native-extensions@1.5.1")
-"""The second is a dependency whose version 1.6.0 crashes Node.js 20."""
+PACKAGES: Final = ("hypercore@11.39.5", "--before=2026-11-01")
+"""The date pins hypercore's dependencies. Later versions of its native modules crash Node.js 20."""
 ENTRIES, ROUNDS, OPENS_PER_ROUND = 100_000, 3, 3
 TIMEOUT_S: Final = 600
 WORKERS: Final = {
