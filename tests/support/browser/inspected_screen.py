@@ -50,12 +50,13 @@ class InspectedScreen(Fingers):
             self.touches += 1
 
     def choose(self, words):
-        self._find(words)
+        super().choose(words)
+        self.touches += 1
+
+    def _wait_out_guard(self):
         self.page.run(f"void (window.guard = new Promise((done) => setTimeout(done, {TOUCH_GUARD_MS})))")
         self.inspect()  # While the guard interval passes.
         self.page.run("guard")
-        super().touch(words)
-        self.touches += 1
 
     def type(self, digits):
         super().type(digits)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-from tests.support.browser.tab import Tab
+from tests.support.browser.tab import BrowserError, Tab
 
 _FIND: Final = """[...document.querySelectorAll("button")].find((button) => button.offsetParent && !button.disabled
   && [button.firstElementChild, button].some((label) => label?.textContent.trim() === WORDS))"""
@@ -13,6 +13,16 @@ _HAS_STATE: Final = "document.querySelector('.guest .word span').getAttribute('e
 """The headline carries the number of the reader's state."""
 TOUCH_GUARD_MS: Final = 260
 """The page ignores touches for about this long after its panel changes."""
+_AIM: Final = """((button, { dataset }) => {
+  delete dataset.missed;
+  addEventListener("pointerdown", (event) => {
+    if (button?.isConnected) return;
+    event.stopImmediatePropagation();
+    dataset.missed = "";
+  }, { capture: true, once: true });
+})(BUTTON, document.body)"""
+"""Drops the next touch if the button was redrawn meanwhile, because nothing would show whether the page ignored it."""
+_ATTEMPTS_MAX: Final = 10
 
 
 class Fingers:
@@ -28,10 +38,18 @@ class Fingers:
             self.page.touch_at(*self._find(words))
 
     def choose(self, words: str) -> None:
-        """Touch a panel button after the guard interval."""
-        self._find(words)
+        """Touch a panel button after the guard interval. That starts again at a change, as when a message expires."""
+        for _ in range(_ATTEMPTS_MAX):
+            self._find(words)
+            self.page.run(_AIM.replace("BUTTON", _FIND.replace("WORDS", json.dumps(words))))
+            self._wait_out_guard()
+            self.page.touch_at(*self._find(words))
+            if not self.page.run("'missed' in document.body.dataset"):
+                return
+        raise BrowserError(f"{words!r} was redrawn before every touch")
+
+    def _wait_out_guard(self) -> None:
         self.page.run(f"new Promise((done) => setTimeout(done, {TOUCH_GUARD_MS}))")
-        self.touch(words)
 
     def _find(self, words: str) -> list[float]:
         box = self.page.until(f"{_FIND.replace('WORDS', json.dumps(words))}.getBoundingClientRect().toJSON()")

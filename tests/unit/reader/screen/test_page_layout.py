@@ -422,6 +422,22 @@ def test_double_touch_on_cash_chooses_no_banknote(browser):
         assert still.said == []
 
 
+@pytest.mark.full
+def test_choice_is_made_once_although_the_panel_changes_before_the_touch(browser):
+    with still_page(browser) as still:
+        panels = [Panel(Light.PLAIN, Headline.TO_PAY, amount, choices=(Choice.CANCEL,)) for amount in ("6.50", "7.00")]
+        still.says(panels.pop())
+
+        class Interrupted(Fingers):
+            def _wait_out_guard(self):
+                super()._wait_out_guard()
+                if panels:
+                    still.says(panels.pop())
+
+        Interrupted(still.page).choose("Cancel")
+        assert still.said == ["cancel"]
+
+
 def test_dedicated_till_opens_on_its_presets(browser):
     about = RegisterInfo("Till", 22 * 60 + 47, False, 0, "", False, (Choice.TOP_UP,), ("cash",))
     with still_page(browser, about=about) as still:
