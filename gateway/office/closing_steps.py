@@ -83,6 +83,9 @@ def _settle(state: ClosingState) -> Step:
         return Step(Status.CHECK, "Say whether a lost till paid out the amounts that it had reserved.")
     if journal.summary.at_risk_minor or journal.summary.has_unattributed or journal.undecided:
         return Step(Status.CHECK, "Some items have no standard outcome. See the summary.")
+    if left_minor := journal.risks[Risk.LEFT_BEHIND]:
+        amount = journal.summary.currency.format(left_minor)
+        return Step(Status.CHECK, f"{amount} was not carried over to guests' replacements. See the summary.")
     if misdated_minor := journal.risks[Risk.CLOCKS]:  # Its standard outcome signs nothing, so nothing else leads there.
         amount = journal.summary.currency.format(misdated_minor)
         return Step(Status.CHECK, f"Clocks disagreed, so guests bear {amount} that finders may have spent.")

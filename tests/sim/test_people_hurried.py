@@ -14,7 +14,6 @@ from tests.support.tiers import seed_sweep
 
 SEEDS = range(1, 1001)
 KNOWN_FAILURES = {
-    351: {Assertion.GUEST_WHOLE, Assertion.VERDICT_TRUE},  # A manager writes off a replaced clone's case.
     683: {Assertion.SALES_TRUE},  # Records net a lost sale with a top-up.
 }
 """See "Known failures" in docs/design/simulator.md."""
@@ -103,6 +102,14 @@ STORIES = {
         "top_up=50 partition@B copy top_up top_up top_up copy spree@B ceiling:1000000"
     ),
     "clone_is_reimbursed_if_ticked": f"{CLONED} tick_reimbursement",
+    "refusal_is_named": "partition top_up=30 copy thief.buy buy@B ask_at_till connect_all write_off_cases",
+    "second_clone_is_named": f"{CLONED} copy partition@B thief.buy@B=20 buy=2",
+    "second_clone_is_reimbursed": f"{CLONED} copy partition@B thief.buy@B=20 buy=2 tick_reimbursement",
+    "finder_hides_no_clone": f"{CLONED} partition@B lose_wristband ask_at_till thief.buy@B=20 tick_reimbursement",
+    "replacement_from_a_clones_record_keeps_the_guests_branch": (
+        "top_up=50 copy partition@C buy@C=5 thief.buy=2 partition@B thief.buy@B=20 lose_wristband ask_at_till "
+        "tick_reimbursement"
+    ),
     "clones_cash_payout_is_never_reimbursed": "top_up=30 copy partition thief.pay_out buy@B=2 tick_reimbursement",
     "own_purchase_arrives_after_a_reimbursement": "top_up copy partition buy=5 thief.buy@B ask_at_office ask_at_till@B",
     # Traders

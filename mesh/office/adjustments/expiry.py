@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from functools import partial
 from pathlib import Path
 from typing import Final
 
+from mesh.core.text import format_list
 from mesh.messages import join
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, adjust, make_plan
 from mesh.office.payouts.claims import open_claims
@@ -15,7 +16,7 @@ from mesh.office.payouts.planning import closing_obstacles, event_config
 from mesh.office.payouts.selection import StoredClaim, current_claims
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
-from mesh.payments.remedies import SettleDoubts, advise
+from mesh.payments.remedies import CorrectAmount, SettleDoubts, advise
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.payable import assess_payable
@@ -25,14 +26,17 @@ from mesh.payments.views.wristbands.account import SignedAdjustment
 from mesh.payments.views.wristbands.adjustments import expired_minor, spent_expired_minor
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.carry import inherited_accounts
-from mesh.payments.views.wristbands.number import find_wristband
+from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import paid_out_minor
-from mesh.payments.views.wristbands.replacements import previous_wristbands
+from mesh.payments.views.wristbands.replacements import previous_wristbands, with_successors
+from mesh.payments.views.wristbands.untrusted_reissues import find_left_behind
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.progress import track
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _SUBJECT: Final = bytes(HASH_PREFIX_BYTES)
 """A wristband has one expiry, whichever office signs it."""
+_NUMBERS_SHOWN: Final = 5
 
 
 def expire_balances(
@@ -62,6 +66,8 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     # An unpaid claim with a replaced number may be the guest's.
     replaced_claims = claimed.keys() & views.cards.case_candidates()
     awaited |= {card for card in replaced_claims if not paid_out_minor(views.cards.payouts.of(card))}
+    left_behind = _left_behind_by_claimants(views.cards, claimed)
+    awaited.update(left_behind)
     plain = PlainBalances(views)
     drafts = []
     kept_minor = 0
@@ -91,17 +97,29 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
         drafts.append(expiry(card=card, wristband_minor=-total_minor))
         superseded_minor += earlier_minor
     money = event_config(views).currency.format
-    note = f"{money(kept_minor)} stays owed, on wristbands that have a claim, an open case or missing taps."
-    notes = [note] if kept_minor else []
-    if clones:
-        undecided = money(sum(clones.values()))
-        disputed = f"Cloned or lost wristbands do not expire while reimbursements of {undecided} are undecided"
-        notes.append(advise(disputed, ". To decide, ", SettleDoubts(), "."))
-    if superseded_minor:
-        notes.append(f"These amounts replace earlier expiries of {money(superseded_minor)}.")
-    if unfinished:
-        notes.append(advise("Wristbands with an interrupted top-up do not expire. First ", SettleDoubts(), "."))
-    return make_plan(views, drafts, notes=notes)
+    stays = f"{money(kept_minor)} stays owed, on wristbands that have a claim, an open case or missing taps."
+    disputed = f"Cloned or lost wristbands do not expire while reimbursements of {money(sum(clones.values()))}"
+    numbers = format_list([wristband_number(card) for card in left_behind], _NUMBERS_SHOWN)
+    left = f"What was not carried over from {numbers} does not expire, because the replacement is claimed"
+    notes = {
+        stays: kept_minor,
+        advise(disputed, " are undecided. To decide, ", SettleDoubts(), "."): clones,
+        advise(left, ". To move it, ", CorrectAmount(), "."): left_behind,
+        f"These amounts replace earlier expiries of {money(superseded_minor)}.": superseded_minor,
+        advise("Wristbands with an interrupted top-up do not expire. First ", SettleDoubts(), "."): unfinished,
+    }
+    return make_plan(views, drafts, notes=[note for note, applies in notes.items() if applies])
+
+
+def _left_behind_by_claimants(cards: WristbandsView, claimed: Container[bytes]) -> list[bytes]:
+    """Return the old wristbands that still have money of a guest who has claimed with an untrusted replacement."""
+    found = []
+    for left in find_left_behind(cards):
+        holders = with_successors(cards, left.replacements, left.card)
+        has_claimed = any(new in claimed or paid_out_minor(cards.payouts.of(new)) for new in holders)
+        if has_claimed and cards.account(left.card).balance_minor > 0:
+            found.append(left.card)
+    return found
 
 
 def plan_restoration(holdings: Holdings, wristband: str | None = None) -> AdjustmentPlan:

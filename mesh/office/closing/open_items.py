@@ -14,17 +14,18 @@ Summary both name 70.00.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import cached_property
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.messages import _
+from mesh.messages import _, join, sentences
 from mesh.office.closing.cases import unreimbursed_after_blocks
 from mesh.office.closing.clocks import clock_row_id
 from mesh.office.closing.held_balances import reservation_id
+from mesh.office.closing.outcome import Scope
 from mesh.office.closing.untrusted_sales import withheld_sales
 from mesh.office.payouts.made_good import find_made_good
 from mesh.office.payouts.planning import event_config
@@ -47,13 +48,15 @@ from mesh.payments.views.night.report import Problem
 from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats, is_credit_withdrawn_since
 from mesh.payments.views.workplaces import adjusted_bar
 from mesh.payments.views.wristbands.adjustments import adjustment_id
-from mesh.payments.views.wristbands.answers import unreimbursed_clones
+from mesh.payments.views.wristbands.answers import refused_clones, unreimbursed_clones
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.untrusted_reissues import find_left_behind
 
 
 class Risk(StrEnum):
     CLONES = "clones"
+    REFUSED = "refused"
     REPLACEMENTS = "replacements"
     ALLOWANCES = "allowances"
     TICKETS = "tickets"
@@ -71,10 +74,12 @@ class Risk(StrEnum):
     RESERVATIONS = "reservations"
     REFUNDS = "refunds"
     MADE_GOOD = "made_good"
+    LEFT_BEHIND = "left_behind"
 
 
 RISK_LABELS: Final = {
     Risk.CLONES: "Cloned or lost wristbands, not reimbursed",
+    Risk.REFUSED: "Cloned or lost wristbands that you refused to reimburse, if somebody else spent it",
     Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
     Risk.ALLOWANCES: "Lost tills' top-ups, if crew allowances or replacements",
     Risk.TICKETS: "Credit from unknown tickets, if the shop cancelled them",
@@ -92,6 +97,7 @@ RISK_LABELS: Final = {
     Risk.RESERVATIONS: "Lost devices' reservations, if they were wrongly released or counted as paid out",
     Risk.REFUNDS: "Refunded purchases, if a lost till also voided them",
     Risk.MADE_GOOD: "Credited twice, if a credit without receipt made up for the same loss",
+    Risk.LEFT_BEHIND: "Not carried over from wristbands that a revoked or untrusted till replaced",
 }
 
 
@@ -106,6 +112,11 @@ class OpenItem:
     risk_minor: int = 0
     row_id: str | None = None
     """The closing's row that decided it, unless it results from all of the wristband's rows."""
+
+    @property
+    def is_explained(self) -> bool:
+        """True if the text says more than its risk's label, so that a row repeats it."""
+        return self.risk in {Risk.MADE_GOOD, Risk.LEFT_BEHIND}
 
 
 def find_open_items(holdings: Holdings, warnings: Iterable[Problem], surpluses: Iterable[int] = ()) -> list[OpenItem]:
@@ -122,7 +133,7 @@ def find_open_items(holdings: Holdings, warnings: Iterable[Problem], surpluses: 
         *(_decided(Risk.SURPLUS, b"", surplus_minor) for surplus_minor in surpluses),
         *_possibly_voided_refunds(holdings, (posted for _, posted in taps)),
         *_held_balance_risks(holdings),
-        *made_good_items(holdings),
+        *guest_items(holdings),
     ]
     return undecided + sorted((item for item in decided if item.risk_minor), key=lambda item: -item.risk_minor)
 
@@ -159,6 +170,7 @@ def _wristband_risks(holdings: Holdings) -> Iterator[OpenItem]:
     cards = holdings.views.cards
     for risk, amounts_minor in (
         (Risk.CLONES, unreimbursed_clones(HeldCases(holdings))),
+        (Risk.REFUSED, refused_clones(HeldCases(holdings))),
         (Risk.CASH_PAYOUTS, {card: charged_cash_minor(cards, card) for card in cards.case_candidates()}),
         (Risk.BLOCKS, unreimbursed_after_blocks(holdings)),
     ):
@@ -198,7 +210,30 @@ def _held_balance_risks(holdings: Holdings) -> Iterator[OpenItem]:
         yield _decided(Risk.RESERVATIONS, approval.card, approval.amount_minor, reservation_id(approval))
 
 
-def made_good_items(holdings: Holdings, only: Collection[bytes] | None = None) -> Iterator[OpenItem]:
+def guest_items(holdings: Holdings, only: Scope = None) -> list[OpenItem]:
+    """Return the items that a wristband's page shows too."""
+    return [*_made_good_items(holdings, only), *_left_behind_items(holdings, only)]
+
+
+def _left_behind_items(holdings: Holdings, only: Scope) -> Iterator[OpenItem]:
+    money = event_config(holdings.views).currency.format
+    cause = _("A revoked or untrusted till replaced wristband {old} with {new}, so {amount} was not carried over.")
+    spent = _("Of that, {amount} was spent afterwards. If a finder spent it, reimburse it on the old wristband's page.")
+    for left in find_left_behind(holdings.views.cards, only):
+        if not left.replacements:
+            yield _decided(Risk.REJECTED, left.card, left.amount_minor)
+            continue
+        new = join(", ", map(wristband_number, left.replacements))
+        text = sentences(
+            cause.format(old=wristband_number(left.card), new=new, amount=money(left.amount_minor)),
+            spent.format(amount=money(left.spent_minor)) if left.spent_minor else "",
+            _("It has expired, so restore it.") if left.expired_minor else "",
+            _("Move the money with a correction, unless the guest has had it since."),
+        )
+        yield replace(_decided(Risk.LEFT_BEHIND, left.card, left.amount_minor), text=text)
+
+
+def _made_good_items(holdings: Holdings, only: Scope) -> Iterator[OpenItem]:
     money = event_config(holdings.views).currency.format
     message = _(
         "A till has since credited {given} without a receipt. If that was for the same loss, the guest gets {amount} "

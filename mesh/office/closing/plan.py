@@ -31,7 +31,7 @@ from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.cases import case_outcomes
 from mesh.office.closing.clocks import clock_outcomes
 from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, ticket_outcomes
-from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, made_good_items
+from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, guest_items
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
 from mesh.office.closing.taps import interrupted_tap_outcomes, missing_tap_outcomes
 from mesh.office.closing.untrusted_sales import untrusted_sales_outcomes
@@ -114,7 +114,7 @@ class ClosingPlan:
 class GuestPreview:
     rows: Sequence[Outcome]
     signed_items: Sequence[OpenItem]
-    """The credits that a till may have repeated, and that are signed already."""
+    """The doubts that signed decisions have left: repeated credits, and money that was not carried over."""
     current: bytes
     """The wristband that was asked about, or its newest replacement."""
     payable_minor: int
@@ -197,7 +197,7 @@ def preview_guest(holdings: Holdings, card: bytes) -> GuestPreview | None:
     planner = _Planner(holdings, _STANDARD, sorted(scope))
     try:
         planner.draft(is_complete=True)
-        rows, signed_items = planner.finish(made_good_items(holdings, scope))
+        rows, signed_items = planner.finish(item for item in guest_items(holdings, scope) if item.is_explained)
         after_minor = _payable_minor(holdings, current)
     finally:
         planner.undo()
@@ -326,7 +326,7 @@ class _Planner:
                 others.append(item)
                 continue
             row = rows[owner]
-            detail = sentences(row.detail, item.text) if item.risk is Risk.MADE_GOOD else row.detail
+            detail = sentences(row.detail, item.text) if item.is_explained else row.detail
             rows[owner] = replace(row, detail=detail, risk_minor=row.risk_minor + item.risk_minor)
         return list(rows.values()), others
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -9,10 +10,11 @@ from dataclasses import dataclass, replace
 from mesh.core.kinds import Operation
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.views.config.document import VenueConfig
-from mesh.payments.views.wristbands.account import Basis, WristbandAccount
+from mesh.payments.views.wristbands.account import Basis, WristbandAccount, index_by_record_read
 from mesh.payments.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, build_case, select_branch
 from mesh.payments.views.wristbands.charges import ChargeDraft, draft_transfers
 from mesh.payments.views.wristbands.late_cash import LateCash, assess_late_cash
+from mesh.payments.views.wristbands.late_purchases import ancestry
 from mesh.payments.views.wristbands.other_hands import choose_guest_branch
 from mesh.payments.views.wristbands.preview import preview_balance
 from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
@@ -53,25 +55,38 @@ def draft_answer(source: CaseSource, question: Question, choice: str, config: Ve
 
 def unreimbursed_clones(source: CaseSource, only: Iterable[bytes] | None = None) -> dict[bytes, int]:
     """Return what each cloned wristband's guest would gain by a reimbursement that nobody has decided about."""
+    return _reimbursable_clones(source, only, with_refused=False)
+
+
+def refused_clones(source: CaseSource) -> dict[bytes, int]:
+    """Return what each cloned wristband's guest would gain besides, had no manager refused a reimbursement."""
+    gains_minor = Counter(_reimbursable_clones(source, None, with_refused=True))
+    # A wristband's cases share one cap, so the refused ones cannot be assessed alone.
+    return gains_minor - Counter(unreimbursed_clones(source, gains_minor))
+
+
+def _reimbursable_clones(source: CaseSource, only: Iterable[bytes] | None, *, with_refused: bool) -> dict[bytes, int]:
     config = source.document()
     if config is None:
         return {}
     candidates = source.disputed_wristbands() if only is None else only
     cloned = (card for card in candidates if _has_copies(source.account(card)))
-    return {card: gain_minor for card in cloned if (gain_minor := _reimbursable_minor(source, card, config)) > 0}
+    gains_minor = {card: _reimbursable_minor(source, card, config, with_refused=with_refused) for card in cloned}
+    return {card: gain_minor for card, gain_minor in gains_minor.items() if gain_minor > 0}
 
 
 def _has_copies(account: WristbandAccount) -> bool:
     return any(len(conflict.facts) - len(conflict.reissues) > 1 for conflict in account.conflicts)
 
 
-def _reimbursable_minor(source: CaseSource, card: bytes, config: VenueConfig) -> int:
-    clones = [question for question in questions_of(source, card) if question.standard == Choice.DEFER]
+def _reimbursable_minor(source: CaseSource, card: bytes, config: VenueConfig, *, with_refused: bool) -> int:
+    standards = {Choice.DEFER, Choice.GUEST} if with_refused else {Choice.DEFER}
+    clones = [question for question in questions_of(source, card) if question.standard in standards]
     credit: DecisionDraft | None = None
     for listed in (question.case for question in clones if question.case is not None):
         # A credit may cover the cases within its branches, and uses up the cap.
         case = listed if credit is None else build_case(source, card, credit.account, listed.conflict)
-        if case.resolution is None or case.is_deferred:
+        if case.resolution is None or case.is_deferred or (with_refused and case.is_refused):
             with suppress(CannotResolve):
                 credit = _decide_clone(source, case, Choice.REIMBURSE, config)
     if credit is None:
@@ -105,7 +120,7 @@ def _decide_clone(source: CaseSource, case: DoubleSpendCase, choice: str, config
 
 
 def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: VenueConfig) -> DecisionDraft:
-    """Unless the guest's branch is known, take it to be the one that bought least."""
+    """Unless the guest's branch is known, take it to be the one with the history that bought least."""
     if case.guest_branch is None and case.conflict.basis is not Basis.TAPS:
         return draft_closure(case, config, is_deferred=False)  # The double spend has dissolved.
     payouts = {tap.written for tap in case.account.history if tap.operation == Operation.PAYOUT}
@@ -113,7 +128,8 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
 
     def bought_minor(branch: Branch) -> int:
         taps = [tap.transaction for tap in branch.taps if tap.transaction.written not in left_out]
-        return reimbursable_minor(case.account, taps)
+        histories = _possible_histories(case.account, branch)
+        return min(reimbursable_minor(case.account, [tap for tap in taps if tap.written in own]) for own in histories)
 
     kept = case.guest_branch or min((branch for branch in case.branches if not branch.is_reissue), key=bought_minor)
     records = frozenset(record for branch in case.branches for record in branch.records)
@@ -122,6 +138,14 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
         if credit.account.balance_minor >= case.account.balance_minor:
             return credit
     return draft_closure(case, config, is_deferred=False)  # An earlier credit is larger.
+
+
+def _possible_histories(account: WristbandAccount, branch: Branch) -> list[set[bytes]]:
+    """Return the records that the guest may have written. A branch can fork again, or continue in a finder's hands."""
+    writers = {tap.written: tap for tap in account.history}
+    continued = index_by_record_read(tap for tap in account.history if tap.written not in account.disputed)
+    ends = set(branch.records) - account.disputed - continued.keys()
+    return [ancestry(end, writers) for end in ends] or [set(branch.records)]
 
 
 def _decide_replacement(

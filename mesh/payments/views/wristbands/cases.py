@@ -19,6 +19,7 @@ from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Operation
 from mesh.limits import DOUBLE_SPEND_TAPS_MAX
 from mesh.messages import _
+from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
@@ -189,6 +190,11 @@ class DoubleSpendCase:
     def is_deferred(self) -> bool:
         """True if the undisputed balance was released, and the reimbursement left undecided."""
         return self.decision is not None and self.decision.body.is_deferred
+
+    @property
+    def is_refused(self) -> bool:
+        """True if the latest decision refuses a reimbursement, even if later taps have reopened the case."""
+        return self.decision is not None and self.decision.body.action is CaseAction.WRITE_OFF and not self.is_deferred
 
     @property
     def guest_branch(self) -> Branch | None:

@@ -151,9 +151,6 @@ def _ask_about_clone(case: DoubleSpendCase) -> Question:
     }
     if not case.conflict.is_clone:  # There is only one chip, and so no cheapest history to choose.
         options[Choice.REIMBURSE] = "Someone else's: reimburse the disputed purchases, without cash payouts"
-    was_refused = (
-        case.decision is not None and case.decision.body.action is CaseAction.WRITE_OFF and not case.is_deferred
-    )
-    if was_refused:
+    if case.is_refused:
         options = {Choice.GUEST: options[Choice.GUEST], **options}
     return Question(Topic.CLONE, case.card, case, options, is_open=case.resolution is None)

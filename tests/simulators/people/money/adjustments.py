@@ -149,10 +149,15 @@ def repay_till(festival: Festival, guest: Guest, deal: Deal, cents: int, wristba
 
 
 def move_remainder(festival: Festival, guest: Guest, reissue: Deal) -> None:
-    """Give a lost or stolen till's replacement what is left on the wristband that it replaced."""
+    """Give a lost till's replacement what is left on the wristband that it replaced."""
     for band in (band for band in guest.wristbands if band.replaced_by is reissue.wristband):
-        if reissue.wristband is not None and (cents := festival.payable(band).amount_minor):
-            _correct(festival, cents, _wristband(festival, band), _wristband(festival, reissue.wristband))
+        if reissue.wristband is not None:
+            move_between(festival, festival.payable(band).amount_minor, band, reissue.wristband)
+
+
+def move_between(festival: Festival, cents: int, old: Wristband, new: Wristband) -> None:
+    if cents:
+        _correct(festival, cents, _wristband(festival, old), _wristband(festival, new))
 
 
 @action

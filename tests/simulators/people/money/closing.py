@@ -27,6 +27,7 @@ from tests.simulators.people.money import (
     devices,
     drawers,
     hurried,
+    left_behind,
     payouts,
     shop,
     treasurer,
@@ -77,6 +78,7 @@ def settle(festival: Festival) -> None:
             hurried.confirm_outcomes(festival, _NO_STEP)
         else:
             _decide_cases_and_tickets(festival)
+        left_behind.move_left_behind(festival)
         _follow_up_claims(festival)
         before = len(festival.bank.transfers)
         payouts.pay(festival, desk)
@@ -132,8 +134,6 @@ def _correct_drawers(festival: Festival) -> None:
                 replaced = [band for band in guest.wristbands if band is not deal.wristband]
                 adjustments.repay_till(festival, guest, deal, deal.amount, replaced)
                 adjustments.move_remainder(festival, guest, deal)
-            elif not is_lost and not festival.truth.is_trusted(deal, festival.venue.office.name):
-                adjustments.move_remainder(festival, guest, deal)  # A reissue after a cutoff carries nothing over.
         crew.deduct_lost_allowances(festival, guest)
 
 

@@ -10,7 +10,7 @@ from gateway.settlement.journal.text import FINISHED, journal_verdict
 from mesh.office.closing.open_items import Risk
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.statement import Contents
-from tests.simulators.people.money import crew, made_good
+from tests.simulators.people.money import crew, left_behind, made_good
 from tests.simulators.people.money.excuses import Doubted, Margin
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import Tolerance
@@ -61,6 +61,7 @@ def check_journal(
     expect([Account.SHOP], sum(guest.credit for guest in truth.guests), tolerance.unproven(deals))
 
     made_good.check_named(festival, journal)
+    left_behind.check_named(festival, journal)
 
     is_settled = not any(amount_due(one.amounts) for one in statements) and not journal.summary.unloaded_credit_minor
     is_settled = is_settled and not journal.risks[Risk.CLONES]

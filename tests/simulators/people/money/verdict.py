@@ -16,11 +16,19 @@ from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.text import FINISHED, journal_caveats, journal_verdict
 from mesh.office.closing.open_items import Risk
 from tests.simulators.people.money.festival import Assertion, Festival
+from tests.simulators.people.money.left_behind import expired_under_old_numbers
 from tests.simulators.people.money.tolerance import Tolerance
 from tests.simulators.people.truth import Deal, Flow, Guest, euros, margin
 
 _TOP_UPS, _REFUNDS, _TAKINGS = "guests' top-ups", "guests' refunds", "traders' takings"
-_LOST_DEVICE_RISKS: Final = (Risk.SURPLUS, Risk.REJECTED, Risk.GUESSED, Risk.BALANCE_SYNCS, Risk.CANCELLED_TAPS)
+_LOST_DEVICE_RISKS: Final = (
+    Risk.SURPLUS,
+    Risk.REJECTED,
+    Risk.GUESSED,
+    Risk.BALANCE_SYNCS,
+    Risk.CANCELLED_TAPS,
+    Risk.LEFT_BEHIND,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +90,7 @@ def _check_surplus(festival: Festival, tolerance: Tolerance, journal: EventJourn
     owed = 0
     for guest, cents in lacking.guests.items():
         through_others = -margin(deal for deal in others if deal in guest.deals).low
-        owed += max(0, cents - through_others)
+        owed += max(0, cents - through_others - expired_under_old_numbers(festival, guest))
     hidden = sum(deal.shortage for deal in truth.deals_of(""))
     hidden += sum(deal.size for deal in others if _may_hide_surplus(deal))
     named = journal.risks[Risk.SURPLUS]

@@ -1,0 +1,105 @@
+"""A till replaces a wristband that has 10.00, and is then revoked. Other money reaches the old number."""
+
+import pytest
+
+from gateway.settlement.journal.reading import read_journal
+from mesh.office.adjustments.expiry import plan_expiry
+from mesh.office.closing.open_items import Risk
+from mesh.office.closing.outcome import Answers
+from mesh.office.closing.plan import plan_closing, preview_guest
+from tests.simulators.people.money import closing, payouts
+from tests.simulators.people.money.adjustments import move_between
+from tests.simulators.people.money.desk import Desk
+from tests.simulators.people.money.scenes import after, play
+from tests.simulators.people.money.search import parse_history, run_history
+from tests.simulators.people.money.steps import Step
+
+REPLACED = "partition@A lose_wristband ask_at_till"
+REVOKED = "lose revoke find"
+LATE = f"top_up partition@B top_up@B=30 {REPLACED}"
+STORIES = {
+    # The story, and the euros that the guest lacks once the reissue is accepted.
+    "nothing else": (f"top_up {REPLACED} {REVOKED}", 0),
+    "late top-up": (f"{LATE} {REVOKED}", 30),
+    "torn top-up": (f"top_up top_up@B=30#4!bc {REPLACED} {REVOKED}", 30),
+    "own purchase": (f"top_up partition@B top_up@B=30 buy@B=5 {REPLACED} {REVOKED}", 25),
+    "finder's purchase": (f"{LATE} thief.buy@B=5 {REVOKED}", 30),
+    "only a finder's purchase": (f"top_up {REPLACED} thief.buy@B=5 {REVOKED}", 0),
+    "reimbursed finder": (f"top_up partition@C lose_wristband report_loss thief.buy@C=5 {REPLACED} {REVOKED}", 0),
+    "trusted reissue": (f"{LATE} connect@A {REVOKED}", 0),
+}
+
+
+def close(event, *, was_stolen=False):
+    """Sign the standard outcomes."""
+    closing.gather(event)
+    honest = () if was_stolen else [device.certificate.serial for device in event.missing]
+    plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings(), Answers(not_stolen=honest))
+    for kind, body in plan.entries:
+        event.venue.publish(kind, body)
+    event.venue.sync()
+    return plan
+
+
+def wristbands(event):
+    return event.person(Step("")).wristbands
+
+
+@pytest.mark.parametrize(("story", "lacking"), STORIES.values(), ids=STORIES)
+def test_accepted_reissue_names_the_rest_until_it_is_moved(story, lacking):
+    with after(story) as event:
+        plan, (old, new) = close(event), wristbands(event)
+        risks = read_journal(event.office).risks
+        assert event.payable(new).amount_minor + risks[Risk.LEFT_BEHIND] == event.person(Step("")).guest.owed
+        assert risks[Risk.LEFT_BEHIND] == 100 * lacking
+        assert plan.total_risk_minor == sum(risks.values())
+        advice = f"replaced wristband {event.number(old)} with {event.number(new)}, so EUR {lacking}.00 was not carried"
+        assert any(advice in row.detail for row in plan.outcomes) == bool(lacking)
+        page = preview_guest(event.office, event.counters.cards[new])
+        assert any(advice in item.text for item in page.signed_items) == bool(lacking)
+
+        if "thief" in story and lacking:
+            assert "EUR 5.00 was spent afterwards" in page.signed_items[0].text
+            play(event, "ask_at_office")
+        move_between(event, 100 * lacking, old, new)
+        assert read_journal(event.office).risks[Risk.LEFT_BEHIND] == 0
+        assert event.payable(new).amount_minor == event.person(Step("")).guest.owed
+
+
+@pytest.mark.parametrize("name", ["nothing else", "late top-up", "own purchase", "finder's purchase"])
+def test_rejected_reissue_is_a_risk_of_all_that_the_guest_lacks(name):
+    with after(STORIES[name][0]) as event:
+        plan = close(event, was_stolen=True)
+        play(event, "claim expire")
+        risks = read_journal(event.office).risks
+        assert (risks[Risk.REJECTED], risks[Risk.LEFT_BEHIND]) == (event.person(Step("")).guest.owed, 0)
+        assert plan.total_risk_minor == risks[Risk.REJECTED]
+
+
+@pytest.mark.parametrize("is_paid", [False, True])
+def test_rest_does_not_expire_once_the_replacement_is_claimed(is_paid):
+    with after(f"{LATE} {REVOKED}") as event:
+        close(event)
+        old, new = wristbands(event)
+        payouts.file_claim(event, new, "Ann")
+        if is_paid:
+            payouts.pay(event, Desk(event.venue.office, event.venue))
+        plan = plan_expiry(event.office, event.claims)
+        assert not plan.adjustments
+        assert any(f"not carried over from {event.number(old)}" in note for note in plan.notes)
+
+
+def test_unclaimed_rest_expires_and_stays_named():
+    with after(f"{LATE} {REVOKED}") as event:
+        close(event)
+        play(event, "expire")
+        journal = read_journal(event.office)
+    assert (journal.summary.expired_minor, journal.risks[Risk.LEFT_BEHIND]) == (40_00, 30_00)
+    assert "It has expired" in journal.open_items[0].text
+
+
+@pytest.mark.parametrize("manager", ["", "hurried"])
+@pytest.mark.parametrize("name", STORIES)
+def test_people_check(name, manager):
+    outcome = run_history(parse_history(f"{STORIES[name][0]} {manager}"))
+    assert not outcome.violations, f"\n{outcome}"

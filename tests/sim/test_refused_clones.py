@@ -1,0 +1,71 @@
+"""A manager refuses to reimburse a clone's purchases. The logs cannot prove that right, so it stays a risk."""
+
+import pytest
+
+from gateway.settlement.journal.reading import read_journal
+from mesh.office.closing.open_items import Risk
+from mesh.office.closing.outcome import Answers
+from mesh.office.closing.plan import plan_closing
+from mesh.payments.views.night.cases import HeldCases
+from mesh.payments.views.wristbands.cases import cases_of
+from mesh.payments.views.wristbands.questions import Choice
+from tests.simulators.people.money import closing
+from tests.simulators.people.money.scenes import after, play
+from tests.simulators.people.money.steps import Step
+
+CLONED = "top_up=50 copy partition@C thief.buy@C=20 buy=5"
+TWICE = "top_up=100 copy partition@C thief.buy@C=20 buy=5 copy partition@B thief.buy@B=20 buy=2"
+STORIES = {
+    "clone": CLONED,
+    "replaced clone": f"{CLONED} lose_wristband ask_at_till",
+    "overdrawn": "top_up=30 copy partition@C thief.buy@C=30 buy=10",
+    "above the cap": TWICE,
+    "finder too": f"{CLONED} partition@B lose_wristband ask_at_till thief.buy@B=20",
+}
+
+
+def sign(event, **answers):
+    plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings(), Answers(**answers))
+    for kind, body in plan.entries:
+        event.venue.publish(kind, body)
+    event.venue.sync()
+    risks = read_journal(event.office).risks
+    assert plan.total_risk_minor == sum(risks.values())
+    return plan, (risks[Risk.CLONES], risks[Risk.REFUSED])
+
+
+def payable_minor(event):
+    return event.payable(event.person(Step("")).wristbands[-1]).amount_minor
+
+
+@pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
+def test_refusal_is_a_risk_of_what_a_reimbursement_pays(story):
+    with after(story) as event:
+        closing.gather(event)
+        assert sign(event, clones=Choice.REIMBURSE)[1] == (0, 0)
+        reimbursed_minor = payable_minor(event)
+    with after(story) as event:
+        closing.gather(event)
+        _, risks = sign(event, clones=Choice.GUEST)
+        assert risks == (0, reimbursed_minor - payable_minor(event)) and any(risks)
+
+
+@pytest.mark.parametrize("ending", ["", "lose_wristband ask_at_till"])
+@pytest.mark.parametrize("refused", [0, 1])
+def test_refusing_one_of_two_cases_counts_no_money_twice(refused, ending):
+    with after(f"{TWICE} {ending}") as event:
+        closing.gather(event)
+        _, (undecided_minor, _) = sign(event)
+        case = list(cases_of(HeldCases(event.office), event.counters.cards[event.person(Step("")).wristbands[0]]))[
+            refused
+        ]
+        _, risks = sign(event, changes={case.id: Choice.GUEST})
+    assert sum(risks) == undecided_minor and risks[1]
+
+
+def test_later_reimbursement_ends_the_risk():
+    with after(CLONED) as event:
+        closing.gather(event)
+        assert sign(event, clones=Choice.GUEST)[1] == (0, 20_00)
+        play(event, "ask_at_office")
+        assert sign(event)[1] == (0, 0)
