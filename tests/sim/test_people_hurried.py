@@ -103,9 +103,12 @@ STORIES = {
     ),
     "clone_is_reimbursed_if_ticked": f"{CLONED} tick_reimbursement",
     "refusal_is_named": "partition top_up=30 copy thief.buy buy@B ask_at_till connect_all write_off_cases",
-    "second_clone_is_named": f"{CLONED} copy partition@B thief.buy@B=20 buy=2",
-    "second_clone_is_reimbursed": f"{CLONED} copy partition@B thief.buy@B=20 buy=2 tick_reimbursement",
-    "finder_hides_no_clone": f"{CLONED} partition@B lose_wristband ask_at_till thief.buy@B=20 tick_reimbursement",
+    "clone_behind_cancelled_writes_is_named": (
+        "partition top_up=100 copy top_up#12!ac thief.buy=2 buy@C=30!ac buy@C!ac pay_out ceiling:1000000"
+    ),
+    "second_clone_is_named": f"top_up=50 {CLONED} copy partition@B thief.buy@B=20 buy=2",
+    "second_clone_is_reimbursed": f"top_up=50 {CLONED} copy partition@B thief.buy@B=20 buy=2 tick_reimbursement",
+    "finder_hides_no_clone": f"top_up=50 {CLONED} partition@B lose_wristband ask_at_till thief.buy@B=20 tick_reimbursement",
     "replacement_from_a_clones_record_keeps_the_guests_branch": (
         "top_up=50 copy partition@C buy@C=5 thief.buy=2 partition@B thief.buy@B=20 lose_wristband ask_at_till "
         "tick_reimbursement"

@@ -49,6 +49,7 @@ from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats, is
 from mesh.payments.views.workplaces import adjusted_bar
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.answers import refused_clones, unreimbursed_clones
+from mesh.payments.views.wristbands.hidden_clones import hidden_clones
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.untrusted_reissues import find_left_behind
@@ -57,6 +58,7 @@ from mesh.payments.views.wristbands.untrusted_reissues import find_left_behind
 class Risk(StrEnum):
     CLONES = "clones"
     REFUSED = "refused"
+    HIDDEN_CLONES = "hidden_clones"
     REPLACEMENTS = "replacements"
     ALLOWANCES = "allowances"
     TICKETS = "tickets"
@@ -80,6 +82,7 @@ class Risk(StrEnum):
 RISK_LABELS: Final = {
     Risk.CLONES: "Cloned or lost wristbands, not reimbursed",
     Risk.REFUSED: "Cloned or lost wristbands that you refused to reimburse, if somebody else spent it",
+    Risk.HIDDEN_CLONES: "Purchases with cloned wristbands that have no case, if the clone made them",
     Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
     Risk.ALLOWANCES: "Lost tills' top-ups, if crew allowances or replacements",
     Risk.TICKETS: "Credit from unknown tickets, if the shop cancelled them",
@@ -171,6 +174,7 @@ def _wristband_risks(holdings: Holdings) -> Iterator[OpenItem]:
     for risk, amounts_minor in (
         (Risk.CLONES, unreimbursed_clones(HeldCases(holdings))),
         (Risk.REFUSED, refused_clones(HeldCases(holdings))),
+        (Risk.HIDDEN_CLONES, hidden_clones(cards, event_config(holdings.views).caps.copy_minor)),
         (Risk.CASH_PAYOUTS, {card: charged_cash_minor(cards, card) for card in cards.case_candidates()}),
         (Risk.BLOCKS, unreimbursed_after_blocks(holdings)),
     ):

@@ -1,4 +1,4 @@
-"""A manager refuses to reimburse a clone's purchases. The logs cannot prove that right, so it stays a risk."""
+"""What Summary names of a clone's purchases, besides a reimbursement that is undecided."""
 
 import pytest
 
@@ -69,3 +69,22 @@ def test_later_reimbursement_ends_the_risk():
         assert sign(event, clones=Choice.GUEST)[1] == (0, 20_00)
         play(event, "ask_at_office")
         assert sign(event)[1] == (0, 0)
+
+
+CANCELLED = "partition top_up=50 copy top_up#12!ac"
+HIDDEN = {
+    # The story, and the euros that are named.
+    "clone": (f"{CANCELLED} thief.buy=2 buy@C=5!ac buy@C=5!ac check_balance@C", 2),
+    "above the cap": (f"{CANCELLED} thief.buy=20 thief.buy=20 buy@C=5!ac check_balance@C", 30),
+    "guest has complained": (f"{CANCELLED} thief.buy=2 buy@C=5!ac check_balance@C connect_all ask_at_office", 0),
+    "case": (f"{CANCELLED} thief.buy=2 check_balance@C buy@C=5", 0),
+    "no clone": (f"{CANCELLED} buy@C=5!ac buy@C=5!ac check_balance@C buy@C=2", 0),
+}
+
+
+@pytest.mark.parametrize(("story", "euros"), HIDDEN.values(), ids=HIDDEN)
+def test_clone_that_forks_only_from_a_cancelled_write_is_named(story, euros):
+    with after(story) as event:
+        closing.gather(event)
+        sign(event)
+        assert read_journal(event.office).risks[Risk.HIDDEN_CLONES] == 100 * euros
