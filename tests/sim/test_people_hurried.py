@@ -20,6 +20,7 @@ KNOWN_FAILURES = {
 TICKET = "order_credit=30 import_list"
 OWN_TILL = "place_register#3"
 CLONED = "top_up=50 copy partition@C thief.buy@C=20 buy"
+FIRST_CLONE = "top_up=100 copy partition@C thief.buy@C=20 buy=5"
 ISSUED_AFRESH = "top_up=50 partition@B lose_wristband ask_at_till!dc next_night top_up@B"
 READ_BY_A_VOIDED_SALE = "top_up@B=30 partition buy lose buy lose_wristband ask_at_till void_sale"
 
@@ -106,9 +107,9 @@ STORIES = {
     "clone_behind_cancelled_writes_is_named": (
         "partition top_up=100 copy top_up#12!ac thief.buy=2 buy@C=30!ac buy@C!ac pay_out ceiling:1000000"
     ),
-    "second_clone_is_named": f"top_up=50 {CLONED} copy partition@B thief.buy@B=20 buy=2",
-    "second_clone_is_reimbursed": f"top_up=50 {CLONED} copy partition@B thief.buy@B=20 buy=2 tick_reimbursement",
-    "finder_hides_no_clone": f"top_up=50 {CLONED} partition@B lose_wristband ask_at_till thief.buy@B=20 tick_reimbursement",
+    "second_clone_is_named": f"{FIRST_CLONE} copy partition@B thief.buy@B=20 buy=2",
+    "second_clone_is_reimbursed": f"{FIRST_CLONE} copy partition@B thief.buy@B=20 buy=2 tick_reimbursement",
+    "finder_hides_no_clone": f"{FIRST_CLONE} partition@B lose_wristband ask_at_till thief.buy@B=20 tick_reimbursement",
     "replacement_from_a_clones_record_keeps_the_guests_branch": (
         "top_up=50 copy partition@C buy@C=5 thief.buy=2 partition@B thief.buy@B=20 lose_wristband ask_at_till "
         "tick_reimbursement"
