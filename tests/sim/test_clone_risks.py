@@ -63,6 +63,12 @@ def test_refusing_one_of_two_cases_counts_no_money_twice(refused, ending):
     assert sum(risks) == undecided_minor and risks[1]
 
 
+def test_preview_asks_for_what_it_reimburses_although_a_finders_purchase_is_undecided():
+    with after(STORIES["finder too"]) as event:
+        closing.gather(event)
+        assert sign(event, clones=Choice.REIMBURSE)[0].clones_minor == 20_00
+
+
 def test_later_reimbursement_ends_the_risk():
     with after(CLONED) as event:
         closing.gather(event)

@@ -1,12 +1,19 @@
 """A till replaces a wristband that has 10.00, and is then revoked. Other money reaches the old number."""
 
+from functools import partial
+
 import pytest
 
 from gateway.settlement.journal.reading import read_journal
 from mesh.office.adjustments.expiry import plan_expiry
+from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.closing.open_items import Risk
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import plan_closing, preview_guest
+from mesh.office.payouts.holds import ClaimHold
+from mesh.office.payouts.planning import plan_run
+from mesh.payments.remedies import Caution
+from mesh.payments.views.adjusting.unposted import Verdict
 from tests.simulators.people.money import closing, payouts
 from tests.simulators.people.money.adjustments import move_between
 from tests.simulators.people.money.desk import Desk
@@ -53,7 +60,7 @@ def test_accepted_reissue_names_the_rest_until_it_is_moved(story, lacking):
         assert event.payable(new).amount_minor + risks[Risk.LEFT_BEHIND] == event.person(Step("")).guest.owed
         assert risks[Risk.LEFT_BEHIND] == 100 * lacking
         assert plan.total_risk_minor == sum(risks.values())
-        advice = f"replaced wristband {event.number(old)} with {event.number(new)}, so EUR {lacking}.00 was not carried"
+        advice = f"wristband {event.number(old)}, so EUR {lacking}.00 was not carried over to {event.number(new)}"
         assert any(advice in row.detail for row in plan.outcomes) == bool(lacking)
         page = preview_guest(event.office, event.counters.cards[new])
         assert any(advice in item.text for item in page.signed_items) == bool(lacking)
@@ -77,10 +84,12 @@ def test_rejected_reissue_is_a_risk_of_all_that_the_guest_lacks(name):
 
 
 @pytest.mark.parametrize("is_paid", [False, True])
-def test_rest_does_not_expire_once_the_replacement_is_claimed(is_paid):
-    with after(f"{LATE} {REVOKED}") as event:
+@pytest.mark.parametrize("again", ["", "lose_wristband ask_at_till"], ids=["once", "twice"])
+def test_rest_does_not_expire_once_the_replacement_is_claimed(again, is_paid):
+    with after(f"{LATE} {again} {REVOKED}") as event:
         close(event)
-        old, new = wristbands(event)
+        old, *_, new = wristbands(event)
+        assert f"{event.number(old)} to {event.number(new)}" in read_journal(event.office).open_items[0].text
         payouts.file_claim(event, new, "Ann")
         if is_paid:
             payouts.pay(event, Desk(event.venue.office, event.venue))
@@ -96,6 +105,38 @@ def test_unclaimed_rest_expires_and_stays_named():
         journal = read_journal(event.office)
     assert (journal.summary.expired_minor, journal.risks[Risk.LEFT_BEHIND]) == (40_00, 30_00)
     assert "It has expired" in journal.open_items[0].text
+
+
+@pytest.mark.parametrize(("was_stolen", "holds"), [(False, [(ClaimHold.REPLACED_WRISTBAND,)]), (True, [])])
+def test_claim_for_the_old_number_may_be_a_finders_only_if_the_reissue_is_accepted(was_stolen, holds):
+    with after(f"{LATE} {REVOKED}") as event:
+        close(event, was_stolen=was_stolen)
+        payouts.file_claim(event, wristbands(event)[0], "Finder")
+        plan = plan_run(event.office, event.claims)
+    assert [held.reasons for held in plan.held] == holds and bool(plan.payments) == was_stolen
+
+
+def decide(event, band, verdict):
+    return event.adjust("decide", partial(plan_missing_taps, wristband=event.number(band), verdict=verdict))
+
+
+@pytest.mark.parametrize("side", [0, 1], ids=["old", "new"])
+def test_changed_decision_applies_to_both_wristbands(side):
+    with after(f"{LATE} {REVOKED}") as event:
+        close(event, was_stolen=True)
+        for verdict, balances in {Verdict.ACCEPT: [30_00, 10_00], Verdict.REJECT: [40_00, 0]}.items():
+            plan = decide(event, wristbands(event)[side], verdict)
+            assert [event.payable(band).amount_minor for band in wristbands(event)] == balances
+            assert "both of its wristbands" in plan.notes[-1]
+
+
+def test_accepting_warns_if_a_correction_has_moved_the_money():
+    with after(f"{LATE} {REVOKED}") as event:
+        close(event, was_stolen=True)
+        old, new = wristbands(event)
+        move_between(event, 40_00, old, new)
+        warning = decide(event, new, Verdict.ACCEPT).notes[-1]
+        assert isinstance(warning, Caution) and f"overdraws wristband {event.number(old)} by EUR 10.00" in warning
 
 
 @pytest.mark.parametrize("manager", ["", "hurried"])

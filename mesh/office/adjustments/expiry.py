@@ -16,7 +16,7 @@ from mesh.office.payouts.planning import closing_obstacles, event_config
 from mesh.office.payouts.selection import StoredClaim, current_claims
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
-from mesh.payments.remedies import CorrectAmount, SettleDoubts, advise
+from mesh.payments.remedies import SettleDoubts, advise
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.payable import assess_payable
@@ -28,7 +28,7 @@ from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import paid_out_minor
-from mesh.payments.views.wristbands.replacements import previous_wristbands, with_successors
+from mesh.payments.views.wristbands.replacements import previous_wristbands
 from mesh.payments.views.wristbands.untrusted_reissues import find_left_behind
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.progress import track
@@ -104,7 +104,7 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     notes = {
         stays: kept_minor,
         advise(disputed, " are undecided. To decide, ", SettleDoubts(), "."): clones,
-        advise(left, ". To move it, ", CorrectAmount(), "."): left_behind,
+        f"{left}. Summary's open items say how to move it.": left_behind,
         f"These amounts replace earlier expiries of {money(superseded_minor)}.": superseded_minor,
         advise("Wristbands with an interrupted top-up do not expire. First ", SettleDoubts(), "."): unfinished,
     }
@@ -115,9 +115,8 @@ def _left_behind_by_claimants(cards: WristbandsView, claimed: Container[bytes]) 
     """Return the old wristbands that still have money of a guest who has claimed with an untrusted replacement."""
     found = []
     for left in find_left_behind(cards):
-        holders = with_successors(cards, left.replacements, left.card)
-        has_claimed = any(new in claimed or paid_out_minor(cards.payouts.of(new)) for new in holders)
-        if has_claimed and cards.account(left.card).balance_minor > 0:
+        has_claimed = any(new in claimed or paid_out_minor(cards.payouts.of(new)) for new in left.holders)
+        if left.is_accepted and has_claimed and cards.account(left.card).balance_minor > 0:
             found.append(left.card)
     return found
 

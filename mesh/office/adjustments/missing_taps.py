@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache
@@ -12,13 +13,14 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.text import format_list
 from mesh.office.adjustments.plan import AdjustmentPlan, make_plan
 from mesh.office.manager import append_entries, as_manager, manager_holdings
+from mesh.office.payouts.planning import event_config
 from mesh.office.sign_off import SignedOff, check_reason, sign_off
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.rules_history import rules_of
-from mesh.payments.remedies import CorrectAmount, SettleDoubts, UseNewestRules, advise, option
+from mesh.payments.remedies import Caution, CorrectAmount, SettleDoubts, UseNewestRules, advise, option
 from mesh.payments.running.device import Device
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
@@ -32,6 +34,7 @@ from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.replacements import previous_wristbands
+from mesh.payments.views.wristbands.untrusted_reissues import other_sides
 from mesh.progress import show_step
 
 _NAMED_MAX: Final = 20
@@ -76,7 +79,8 @@ def plan_missing_taps(
 ) -> AdjustmentPlan:
     """Plan for the taps of some devices, or else of all that have been written off, retired or revoked.
 
-    For one `wristband`, a verdict applies to all its taps, also to proven ones and those that are posted.
+    For one `wristband`, a verdict applies to all its taps, also to proven ones and those that are posted, and
+    to the other side of its untrusted reissues.
     """
     check_reason(note)
     views = holdings.views
@@ -92,7 +96,9 @@ def plan_missing_taps(
         return search.find(cards, with_posted=is_revision)
 
     stated = _Choices(bar, count_as)
-    taps = _with_earlier_choices(views, find, stated) if is_revision else find(stated)
+    taps = list(_with_earlier_choices(views, find, stated) if is_revision else find(stated))
+    if cards and is_revision:
+        taps += _other_sides(holdings, cards[0], taps)
     drafts: list[ManagerAdjustment] = []
     undecided: list[UnpostedTaps] = []
     guessed: set[bytes] = set()
@@ -117,6 +123,14 @@ def plan_missing_taps(
         if previous:
             notes.append(f"For the taps of a previous wristband, give its number: {previous}.")
     return make_plan(views, (replace(draft, note=note) for draft in drafts), undecided, notes)
+
+
+def _other_sides(holdings: Holdings, card: bytes, taps: Iterable[UnpostedTaps]) -> list[UnpostedTaps]:
+    """A reissue is decided for both wristbands at once. Otherwise its money would be on both, or on neither."""
+    subjects = {found.draft.subject for found in taps if found.doubt is Doubt.UNTRUSTED}
+    search = TapSearch(holdings.views, entry_reader(holdings))
+    others = search.find(other_sides(holdings.views.cards, card), with_posted=True)
+    return [found for found in others if found.doubt is Doubt.UNTRUSTED and found.draft.subject in subjects]
 
 
 def _with_earlier_choices(views: DeviceViews, find: _FindTaps, stated: _Choices) -> Iterator[UnpostedTaps]:
@@ -185,10 +199,31 @@ def _draft_notes(
         yield _INCLUDES_DEPOSITS
     if is_revision and any(draft.number > 1 for draft in drafts):
         yield _REPLACES
+    if is_revision:
+        yield from _reissue_notes(views, drafts)
     for device in views.devices.all():
         if device.serial in serials and bars_in_night(views, device)[-1] != views.venue.bars().group_of(device.name):
             text = f"{device.name} never confirmed its last move, so its taps count where it was. If it did move, "
             yield advise(text, CorrectAmount(), ".")
+
+
+def _reissue_notes(views: DeviceViews, drafts: Sequence[ManagerAdjustment]) -> Iterator[str]:
+    """Name the wristbands of a reissue, and warn if one of them no longer has the money that it would give up."""
+    changes_minor = Counter[bytes]()
+    for draft in drafts:
+        earlier = (signed.body for signed in views.cards.account(draft.card).adjustments)
+        replaced = (body for body in earlier if (body.reason, body.subject) == (draft.reason, draft.subject))
+        changes_minor[draft.card] += draft.wristband_minor - sum(body.wristband_minor for body in replaced)
+    if len(changes_minor) < 2:
+        return
+    yield f"A replacement is decided for both of its wristbands: {', '.join(map(wristband_number, changes_minor))}."
+    for card, change_minor in changes_minor.items():
+        if change_minor < 0 and (overdraft_minor := -views.cards.account(card).balance_minor - change_minor) > 0:
+            amount = event_config(views).currency.format(overdraft_minor)
+            yield Caution(
+                f"Warning: this overdraws wristband {wristband_number(card)} by {amount}, at your cost. If a "
+                "correction has already moved that money, cancel the correction first."
+            )
 
 
 def _guess_note(cards: Collection[bytes]) -> str:

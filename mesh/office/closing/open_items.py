@@ -14,14 +14,14 @@ Summary both name 70.00.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import cached_property
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.messages import _, join, sentences
+from mesh.messages import _, sentences
 from mesh.office.closing.cases import unreimbursed_after_blocks
 from mesh.office.closing.clocks import clock_row_id
 from mesh.office.closing.held_balances import reservation_id
@@ -52,7 +52,7 @@ from mesh.payments.views.wristbands.answers import refused_clones, unreimbursed_
 from mesh.payments.views.wristbands.hidden_clones import hidden_clones
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.untrusted_reissues import find_left_behind
+from mesh.payments.views.wristbands.untrusted_reissues import LeftBehind, find_left_behind
 
 
 class Risk(StrEnum):
@@ -115,11 +115,8 @@ class OpenItem:
     risk_minor: int = 0
     row_id: str | None = None
     """The closing's row that decided it, unless it results from all of the wristband's rows."""
-
-    @property
-    def is_explained(self) -> bool:
-        """True if the text says more than its risk's label, so that a row repeats it."""
-        return self.risk in {Risk.MADE_GOOD, Risk.LEFT_BEHIND}
+    is_explained: bool = False
+    """True if the text says more than its risk's label, so that a row repeats it."""
 
 
 def find_open_items(holdings: Holdings, warnings: Iterable[Problem], surpluses: Iterable[int] = ()) -> list[OpenItem]:
@@ -221,20 +218,31 @@ def guest_items(holdings: Holdings, only: Scope = None) -> list[OpenItem]:
 
 def _left_behind_items(holdings: Holdings, only: Scope) -> Iterator[OpenItem]:
     money = event_config(holdings.views).currency.format
-    cause = _("A revoked or untrusted till replaced wristband {old} with {new}, so {amount} was not carried over.")
-    spent = _("Of that, {amount} was spent afterwards. If a finder spent it, reimburse it on the old wristband's page.")
     for left in find_left_behind(holdings.views.cards, only):
-        if not left.replacements:
-            yield _decided(Risk.REJECTED, left.card, left.amount_minor)
-            continue
-        new = join(", ", map(wristband_number, left.replacements))
-        text = sentences(
-            cause.format(old=wristband_number(left.card), new=new, amount=money(left.amount_minor)),
-            spent.format(amount=money(left.spent_minor)) if left.spent_minor else "",
-            _("It has expired, so restore it.") if left.expired_minor else "",
-            _("Move the money with a correction, unless the guest has had it since."),
-        )
-        yield replace(_decided(Risk.LEFT_BEHIND, left.card, left.amount_minor), text=text)
+        item = _decided(Risk.LEFT_BEHIND if left.is_accepted else Risk.REJECTED, left.card, left.amount_minor)
+        yield replace(item, text=_describe_left_behind(left, money), is_explained=True)
+
+
+def _describe_left_behind(left: LeftBehind, money: Callable[[int], str]) -> str:
+    facts = {
+        "old": wristband_number(left.card),
+        "new": wristband_number(left.holders[-1]),
+        "amount": money(left.amount_minor),
+    }
+    if not left.is_accepted:
+        rejected = _("The replacement of wristband {old} was rejected. If it was real, {new} lacks a further {amount}.")
+        return rejected.format(**facts)
+    cause = _("A revoked or untrusted till replaced wristband {old}, so {amount} was not carried over to {new}.")
+    spent = _("Of that, {amount} was spent afterwards. If a finder spent it, first reimburse it on the page of {old}.")
+    remedy = _(
+        "Make a correction from wristband {old} to {new}, or to the venue if the guest has had the money since."
+    )
+    return sentences(
+        cause.format(**facts),
+        spent.format(amount=money(left.spent_minor), old=facts["old"]) if left.spent_minor else "",
+        _("It has expired, so first restore it.") if left.expired_minor else "",
+        remedy.format(old=facts["old"], new=facts["new"]),
+    )
 
 
 def _made_good_items(holdings: Holdings, only: Scope) -> Iterator[OpenItem]:
@@ -245,7 +253,8 @@ def _made_good_items(holdings: Holdings, only: Scope) -> Iterator[OpenItem]:
     )
     for found in find_made_good(holdings, only):
         text = message.format(given=money(found.given_minor), amount=money(found.amount_minor))
-        yield replace(_decided(Risk.MADE_GOOD, found.card, found.amount_minor, found.row_id), text=text)
+        item = _decided(Risk.MADE_GOOD, found.card, found.amount_minor, found.row_id)
+        yield replace(item, text=text, is_explained=True)
 
 
 def _possibly_voided_refunds(holdings: Holdings, posted: Iterable[ManagerAdjustment]) -> Iterator[OpenItem]:

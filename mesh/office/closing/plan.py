@@ -197,7 +197,7 @@ def preview_guest(holdings: Holdings, card: bytes) -> GuestPreview | None:
     planner = _Planner(holdings, _STANDARD, sorted(scope))
     try:
         planner.draft(is_complete=True)
-        rows, signed_items = planner.finish(item for item in guest_items(holdings, scope) if item.is_explained)
+        rows, signed_items = planner.finish(guest_items(holdings, scope))
         after_minor = _payable_minor(holdings, current)
     finally:
         planner.undo()

@@ -33,6 +33,7 @@ from mesh.payments.views.wristbands.replacements import (
     with_predecessors,
 )
 from mesh.payments.views.wristbands.terms import Term, Terms, deduct
+from mesh.payments.views.wristbands.untrusted_reissues import accepted_reissues
 
 
 class ClaimHold(StrEnum):
@@ -205,7 +206,7 @@ class HoldFinder:
                 reasons.append(ClaimHold.RETURNED)
         elif stored is None:
             reasons += self._holds_of_future_claim(payable)
-        elif payable.is_replaced:
+        elif self._is_replaced(payable):
             # Whoever found a lost wristband has its code, and must not get the money that reaches its account later.
             is_vouched_for = stored.decision is Decision.CHOSEN
             if not is_vouched_for or (moved_minor and not payable.amount_minor):
@@ -230,6 +231,11 @@ class HoldFinder:
     def _assess(self, wristband: bytes) -> Payable:
         return assess_payable(self._views, wristband, self._read_entry)
 
+    def _is_replaced(self, payable: Payable) -> bool:
+        """An untrusted reissue counts here once a manager has accepted it."""
+        cards, card = self._cards, payable.card
+        return payable.is_replaced or (cards.may_be_adjusted(card) and bool(accepted_reissues(cards.account(card))))
+
     def _may_be_paid(self, wristband: bytes) -> bool:
         found = find_open_approvals(self._views, only=[wristband])
         return any(may_be_paid_out(self._holdings, reserved) for reserved in found)
@@ -243,7 +249,7 @@ class HoldFinder:
         """Return what would hold back any new claim, so that no statement promises that claiming is enough."""
         if not payable.amount_minor:
             return ()
-        if payable.is_replaced:
+        if self._is_replaced(payable):
             return (ClaimHold.REPLACED_WRISTBAND,)
         if self._views.blocks.was_reported(payable.card, self._cards):
             return (ClaimHold.LOST_WRISTBAND,)

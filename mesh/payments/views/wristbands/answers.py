@@ -125,10 +125,13 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
         return draft_closure(case, config, is_deferred=False)  # The double spend has dissolved.
     payouts = {tap.written for tap in case.account.history if tap.operation == Operation.PAYOUT}
     left_out = (payouts - case.account.disputed) | _known_own_taps(case.account)
+    replaced = assess_replaced(source.wristband_source().cards, case.card, case.account)
+    late = () if replaced is None else replaced.purchases
+    finders = case.account.disputed.union(purchase.record for purchase in late if not purchase.is_own)
 
     def bought_minor(branch: Branch) -> int:
         taps = [tap.transaction for tap in branch.taps if tap.transaction.written not in left_out]
-        histories = _possible_histories(case.account, branch)
+        histories = _possible_histories(case.account, branch, finders)
         return min(reimbursable_minor(case.account, [tap for tap in taps if tap.written in own]) for own in histories)
 
     kept = case.guest_branch or min((branch for branch in case.branches if not branch.is_reissue), key=bought_minor)
@@ -140,11 +143,11 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
     return draft_closure(case, config, is_deferred=False)  # An earlier credit is larger.
 
 
-def _possible_histories(account: WristbandAccount, branch: Branch) -> list[set[bytes]]:
+def _possible_histories(account: WristbandAccount, branch: Branch, finders: frozenset[bytes]) -> list[set[bytes]]:
     """Return the records that the guest may have written. A branch can fork again, or continue in a finder's hands."""
     writers = {tap.written: tap for tap in account.history}
-    continued = index_by_record_read(tap for tap in account.history if tap.written not in account.disputed)
-    ends = set(branch.records) - account.disputed - continued.keys()
+    continued = index_by_record_read(tap for tap in account.history if tap.written not in finders)
+    ends = set(branch.records) - finders - continued.keys()
     return [ancestry(end, writers) for end in ends] or [set(branch.records)]
 
 
