@@ -127,7 +127,24 @@ def test_changed_decision_applies_to_both_wristbands(side):
         for verdict, balances in {Verdict.ACCEPT: [30_00, 10_00], Verdict.REJECT: [40_00, 0]}.items():
             plan = decide(event, wristbands(event)[side], verdict)
             assert [event.payable(band).amount_minor for band in wristbands(event)] == balances
-            assert "both of its wristbands" in plan.notes[-1]
+            assert "both the old and the new" in plan.notes[-1]
+
+
+def test_deciding_one_end_of_a_chain_names_the_wristband_that_decides_both():
+    with after(f"{LATE} lose_wristband ask_at_till {REVOKED}") as event:
+        close(event, was_stolen=True)
+        old, middle, _ = wristbands(event)
+        assert decide(event, old, Verdict.ACCEPT).notes[-1].endswith(f"decide for {event.number(middle)}.")
+        assert not any(isinstance(note, Caution) for note in decide(event, middle, Verdict.ACCEPT).notes)
+        assert [event.payable(band).amount_minor for band in wristbands(event)] == [30_00, 0, 10_00]
+
+
+def test_risk_of_a_rejected_reissue_outlasts_a_payout_to_the_old_number():
+    with after(f"{LATE} {REVOKED}") as event:
+        close(event, was_stolen=True)
+        payouts.file_claim(event, wristbands(event)[0], "Finder")
+        payouts.pay(event, Desk(event.venue.office, event.venue))
+        assert event.bank.transfers and read_journal(event.office).risks[Risk.REJECTED] == 40_00
 
 
 def test_accepting_warns_if_a_correction_has_moved_the_money():

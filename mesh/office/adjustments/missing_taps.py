@@ -34,7 +34,7 @@ from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.replacements import previous_wristbands
-from mesh.payments.views.wristbands.untrusted_reissues import other_sides
+from mesh.payments.views.wristbands.untrusted_reissues import untrusted_partners
 from mesh.progress import show_step
 
 _NAMED_MAX: Final = 20
@@ -129,7 +129,7 @@ def _other_sides(holdings: Holdings, card: bytes, taps: Iterable[UnpostedTaps]) 
     """A reissue is decided for both wristbands at once. Otherwise its money would be on both, or on neither."""
     subjects = {found.draft.subject for found in taps if found.doubt is Doubt.UNTRUSTED}
     search = TapSearch(holdings.views, entry_reader(holdings))
-    others = search.find(other_sides(holdings.views.cards, card), with_posted=True)
+    others = search.find(untrusted_partners(holdings.views.cards, card), with_posted=True)
     return [found for found in others if found.doubt is Doubt.UNTRUSTED and found.draft.subject in subjects]
 
 
@@ -216,13 +216,17 @@ def _reissue_notes(views: DeviceViews, drafts: Sequence[ManagerAdjustment]) -> I
         changes_minor[draft.card] += draft.wristband_minor - sum(body.wristband_minor for body in replaced)
     if len(changes_minor) < 2:
         return
-    yield f"A replacement is decided for both of its wristbands: {', '.join(map(wristband_number, changes_minor))}."
+    numbers = ", ".join(map(wristband_number, changes_minor))
+    yield f"A decision about a replacement applies to both the old and the new wristband: {numbers}."
     for card, change_minor in changes_minor.items():
+        number = wristband_number(card)
+        if untrusted_partners(views.cards, card) - changes_minor.keys():
+            yield Caution(f"Warning: {number} has another untrusted replacement. To change both, decide for {number}.")
         if change_minor < 0 and (overdraft_minor := -views.cards.account(card).balance_minor - change_minor) > 0:
             amount = event_config(views).currency.format(overdraft_minor)
             yield Caution(
-                f"Warning: this overdraws wristband {wristband_number(card)} by {amount}, at your cost. If a "
-                "correction has already moved that money, cancel the correction first."
+                f"Warning: this overdraws wristband {number} by {amount}, at your cost. If that money has expired or "
+                "was moved by a correction, undo that first. If it was spent or paid out, it would be paid twice."
             )
 
 

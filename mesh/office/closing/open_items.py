@@ -230,13 +230,14 @@ def _describe_left_behind(left: LeftBehind, money: Callable[[int], str]) -> str:
         "amount": money(left.amount_minor),
     }
     if not left.is_accepted:
-        rejected = _("The replacement of wristband {old} was rejected. If it was real, {new} lacks a further {amount}.")
+        rejected = _(
+            "The replacement of wristband {old} with {new} was rejected. If it was real, the guest lacks both the "
+            "amount that it moved and a further {amount}."
+        )
         return rejected.format(**facts)
     cause = _("A revoked or untrusted till replaced wristband {old}, so {amount} was not carried over to {new}.")
     spent = _("Of that, {amount} was spent afterwards. If a finder spent it, first reimburse it on the page of {old}.")
-    remedy = _(
-        "Make a correction from wristband {old} to {new}, or to the venue if the guest has had the money since."
-    )
+    remedy = _("Make a correction from wristband {old} to {new}, or to the venue if the guest has had the money since.")
     return sentences(
         cause.format(**facts),
         spent.format(amount=money(left.spent_minor), old=facts["old"]) if left.spent_minor else "",

@@ -16,6 +16,7 @@ from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import expired_minor
+from mesh.payments.views.wristbands.payouts import paid_out_minor
 from mesh.payments.views.wristbands.reimbursements import net_debit
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import replacements
@@ -40,10 +41,14 @@ def accepted_reissues(account: WristbandAccount) -> list[Transaction]:
     return [reissue for reissue, minor in _posted_minor(account).items() if minor == reissue.delta_minor]
 
 
-def other_sides(cards: WristbandsView, card: bytes) -> set[bytes]:
-    """Return at least the wristbands that share an untrusted reissue with this one."""
-    reissues = [tap for tap in cards.account(card).uncounted if tap.operation == MOVED_AWAY]
-    return {*replacements(cards, card, reissues), *cards.replaced_by_reissue(card)} - {card}
+def untrusted_partners(cards: WristbandsView, card: bytes) -> set[bytes]:
+    """Return the wristbands that share an untrusted reissue with this one, whether they are older or newer."""
+
+    def untrusted_replacements(old: bytes) -> list[bytes]:
+        return replacements(cards, old, [tap for tap in cards.account(old).uncounted if tap.operation == MOVED_AWAY])
+
+    older = (old for old in cards.replaced_by_reissue(card) if card in untrusted_replacements(old))
+    return {*older, *untrusted_replacements(card)} - {card}
 
 
 def find_left_behind(cards: WristbandsView, only: Iterable[bytes] | None = None) -> Iterator[LeftBehind]:
@@ -68,6 +73,8 @@ def _assess(cards: WristbandsView, card: bytes) -> LeftBehind:
     undisputed = (tap for tap in moving_money(account.counted) if tap.written not in account.disputed)
     later_minor = net_debit(tap for tap in undisputed if cards.time_ms(card, tap) >= replaced_ms)
     amount_minor = account.balance_minor + expired_minor(account) + later_minor - rejected_minor
+    if not accepted:
+        amount_minor += paid_out_minor(account.payouts)  # Nothing holds a finder's claim for the old number.
     return LeftBehind(
         card=card,
         is_accepted=bool(accepted),
