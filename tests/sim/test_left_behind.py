@@ -4,6 +4,7 @@ from functools import partial
 
 import pytest
 
+from gateway.office.text.guest_statement import payout_fields
 from gateway.settlement.journal.reading import read_journal
 from mesh.office.adjustments.expiry import plan_expiry
 from mesh.office.adjustments.missing_taps import plan_missing_taps
@@ -137,6 +138,16 @@ def test_deciding_one_end_of_a_chain_names_the_wristband_that_decides_both():
         assert decide(event, old, Verdict.ACCEPT).notes[-1].endswith(f"decide for {event.number(middle)}.")
         assert not any(isinstance(note, Caution) for note in decide(event, middle, Verdict.ACCEPT).notes)
         assert [event.payable(band).amount_minor for band in wristbands(event)] == [30_00, 0, 10_00]
+
+
+@pytest.mark.parametrize("name", ["nothing else", "late top-up"])
+def test_page_of_a_rejected_replacement_says_where_the_money_is(name):
+    with after(STORIES[name][0]) as event:
+        close(event, was_stolen=True)
+        card = event.counters.cards[wristbands(event)[-1]]
+        [item] = preview_guest(event.office, card).signed_items
+        assert "stayed on the old one" in item.text and ("EUR 30.00" in item.text) == (name == "late top-up")
+        assert payout_fields(event.office, card, [])["uncharged_minor"] == 0
 
 
 def test_risk_of_a_rejected_reissue_outlasts_a_payout_to_the_old_number():

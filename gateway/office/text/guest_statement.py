@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from gateway.office.text.cases_json import Fields
@@ -15,6 +15,7 @@ from mesh.office.payouts.holds import BEYOND_BALANCE, REASON_TEXTS, ClaimHold, H
 from mesh.office.payouts.planning import guest_statement
 from mesh.office.payouts.selection import StoredClaim
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP
+from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.formatting.table import format_table
 from mesh.payments.remedies import advise
 from mesh.payments.views.adjusting.search import find_decided
@@ -149,13 +150,15 @@ def payout_fields(holdings: Holdings, card: bytes, claims: Iterable[StoredClaim]
     }
 
 
-def _uncharged_minor(holdings: Holdings, cards: Iterable[bytes]) -> int:
+def _uncharged_minor(holdings: Holdings, cards: Collection[bytes]) -> int:
     """Return what rejected taps took from the chip. They post nothing, so no row of the history has their amount."""
     decided = find_decided(holdings.views, entry_reader(holdings), only=cards)
+    untrusted = (tap for card in cards for tap in holdings.views.cards.account(card).uncounted)
+    reissues = {tap.written for tap in untrusted if tap.operation == MOVED_AWAY}  # These spend nothing.
     return sum(
         max(0, min(0, posted.wristband_minor) - taps.draft.wristband_minor)
         for taps, posted in decided
-        if posted.gap != UNFINISHED_TOP_UP
+        if posted.gap != UNFINISHED_TOP_UP and posted.subject not in reissues
     )
 
 

@@ -230,11 +230,9 @@ def _describe_left_behind(left: LeftBehind, money: Callable[[int], str]) -> str:
         "amount": money(left.amount_minor),
     }
     if not left.is_accepted:
-        rejected = _(
-            "The replacement of wristband {old} with {new} was rejected. If it was real, the guest lacks both the "
-            "amount that it moved and a further {amount}."
-        )
-        return rejected.format(**facts)
+        rejected = _("The replacement of wristband {old} with {new} was rejected, so the money stayed on the old one.")
+        further = _("If it was real, the guest lacks {amount} besides what it moved.")
+        return sentences(rejected.format(**facts), further.format(**facts) if left.amount_minor else "")
     cause = _("A revoked or untrusted till replaced wristband {old}, so {amount} was not carried over to {new}.")
     spent = _("Of that, {amount} was spent afterwards. If a finder spent it, first reimburse it on the page of {old}.")
     remedy = _("Make a correction from wristband {old} to {new}, or to the venue if the guest has had the money since.")

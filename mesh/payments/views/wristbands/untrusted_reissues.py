@@ -52,10 +52,12 @@ def untrusted_partners(cards: WristbandsView, card: bytes) -> set[bytes]:
 
 
 def find_left_behind(cards: WristbandsView, only: Iterable[bytes] | None = None) -> Iterator[LeftBehind]:
-    """Examine `only` these old wristbands, or all whose reissue a manager has decided."""
+    """Examine `only` these old wristbands, or all whose reissue a manager has decided. Omit the fully moved ones."""
     for card in sorted({signed.body.card for signed in cards.adjustments(Reason.UNTRUSTED_TAP, only=only)}):
-        if _posted_minor(cards.account(card)) and (left := _assess(cards, card)).amount_minor > 0:
-            yield left
+        if _posted_minor(cards.account(card)):
+            left = _assess(cards, card)
+            if left.amount_minor or not left.is_accepted:
+                yield left
 
 
 def _posted_minor(account: WristbandAccount) -> dict[Transaction, int]:
@@ -79,7 +81,7 @@ def _assess(cards: WristbandsView, card: bytes) -> LeftBehind:
         card=card,
         is_accepted=bool(accepted),
         holders=_holders(cards, card, accepted or posted_minor),
-        amount_minor=amount_minor,
+        amount_minor=max(0, amount_minor),
         expired_minor=expired_minor(account),
         spent_minor=min(later_minor, amount_minor),
     )
