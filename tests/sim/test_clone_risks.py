@@ -69,6 +69,12 @@ def test_preview_asks_for_what_it_reimburses_although_a_finders_purchase_is_unde
         assert sign(event, clones=Choice.REIMBURSE)[0].clones_minor == 20_00
 
 
+def test_default_refuses_nothing():
+    with after(CLONED) as event:
+        closing.gather(event)
+        assert sign(event)[1] == (20_00, 0)
+
+
 def test_later_reimbursement_ends_the_risk():
     with after(CLONED) as event:
         closing.gather(event)

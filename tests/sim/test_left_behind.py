@@ -108,8 +108,9 @@ def test_unclaimed_rest_expires_and_stays_named():
     assert "It has expired" in journal.open_items[0].text
 
 
-@pytest.mark.parametrize(("was_stolen", "holds"), [(False, [(ClaimHold.REPLACED_WRISTBAND,)]), (True, [])])
-def test_claim_for_the_old_number_may_be_a_finders_only_if_the_reissue_is_accepted(was_stolen, holds):
+@pytest.mark.parametrize("was_stolen", [False, True], ids=["accepted", "rejected"])
+def test_claim_for_the_old_number_may_be_a_finders_only_if_the_reissue_is_accepted(was_stolen):
+    holds = [] if was_stolen else [(ClaimHold.REPLACED_WRISTBAND,)]
     with after(f"{LATE} {REVOKED}") as event:
         close(event, was_stolen=was_stolen)
         payouts.file_claim(event, wristbands(event)[0], "Finder")

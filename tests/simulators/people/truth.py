@@ -68,6 +68,8 @@ class Wristband:
     replaced_at: int | None = None
     is_disputed: bool = False
     """True once a till or manager has been asked to reimburse purchases made with it."""
+    is_written_off: bool = False
+    """True once a manager has chosen to refuse that."""
 
     @property
     def is_replaced(self) -> bool:

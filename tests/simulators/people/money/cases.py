@@ -160,6 +160,7 @@ class Case:
             charge = follow_decision(source, selection.case, draft, config)
             if draft.is_new:
                 self._band.is_disputed |= action is not CaseAction.WRITE_OFF
+                self._band.is_written_off |= action is CaseAction.WRITE_OFF
                 self._festival.story.append(
                     f"Office runs '{told}': the account has {euros(draft.account.balance_minor)}"
                 )

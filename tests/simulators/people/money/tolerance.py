@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from itertools import product
 
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.entries import EventJournal
@@ -283,7 +282,8 @@ class NamedTolerance(Tolerance):
         """Where the logs show that a clone has bought something, the guest bears only what Summary names."""
         evident = sum(min(self._cap, self._evident_purchases(guest, band)) for band in guest.wristbands)
         cash = min(self._charged_cash(guest), -total(guest.payouts_after_replacement()))
-        risks = product(guest.wristbands, (Risk.REFUSED, Risk.HIDDEN_CLONES))
+        risks = [(band, Risk.HIDDEN_CLONES) for band in guest.wristbands]
+        risks += [(band, Risk.REFUSED) for band in guest.wristbands if band.is_written_off]
         named = sum(named_risk(self._festival, self._journal, band, risk) for band, risk in risks)
         unnamed = max(0, evident - self._unreimbursed(guest) - named)
         unnamed += sum(self._unnamed_after_report(guest, band) for band in guest.wristbands)
