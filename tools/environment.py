@@ -22,7 +22,6 @@ from tools.version import find_commit
 TREE: Final = Path(__file__).resolve().parent.parent
 BUILD_LOCK: Final = "requirements-build.lock"
 LIBRARIES_LOCK: Final = "requirements.lock"
-RELEASED_LOCK: Final = "tests/released.lock"
 
 # The only dependency without a wheel. Compiling others on a reader would need build tools that are not pinned.
 SOURCE_ONLY: Final = "pydes"
@@ -41,7 +40,7 @@ def digest(*parts: bytes) -> str:
 
 def libraries_stamp(tree: Path) -> str:
     """Hash the lock files, the interpreter and the tree's path, which installed scripts embed."""
-    locks = [(tree / name).read_bytes() for name in (BUILD_LOCK, LIBRARIES_LOCK, RELEASED_LOCK)]
+    locks = [(tree / name).read_bytes() for name in (BUILD_LOCK, LIBRARIES_LOCK)]
     interpreter = f"{sys.version} {sys.base_prefix} {tree}"
     return digest(*locks, interpreter.encode())
 
@@ -83,8 +82,6 @@ def install_libraries(environment: Path) -> None:
         [*locked, *wheels, "-r", LIBRARIES_LOCK],
         error_message=f"pip could not install {LIBRARIES_LOCK}; {INDEX_NEEDED}",
     )
-    target = f"--target={environment / 'released'}"  # For released versions only; see tests/support/releases.py.
-    run([*locked, *wheels, target, "-r", RELEASED_LOCK], error_message=f"pip could not install {RELEASED_LOCK}")
 
 
 def install_project(environment: Path) -> None:
