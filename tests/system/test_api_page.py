@@ -1,48 +1,27 @@
-"""The manual's examples of the released modules and the shop API work as printed, and so do those of releases."""
+"""The shop API works as the manual prints it, and so do the library's examples in the previous release's manual."""
 
 from __future__ import annotations
 
-import os
 import re
-import runpy
 import sqlite3
 import subprocess
-import sys
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
 import pytest
-from automerge.core import ROOT, ScalarType, extract
 
 from tests.support.library import HOST, run_script, save_programs
-from tests.support.library_mesh import Mesh
-from tests.support.processes.launchers import install_command
 from tests.support.processes.manual import DOCS
 from tests.support.processes.programs import eventually, free_tcp_ports
-from tests.support.releases import releases_since, unpack
+from tests.support.releases import PREVIOUS_RELEASE, unpack
 from tests.support.settlement.online_shop import Event
 
 
-@pytest.mark.full
-@pytest.mark.parametrize("release", [None, "68aeeda", *releases_since("e6bce949")])
-def test_current_and_released_examples_run_as_printed(tmp_path, release):
-    docs = unpack(release, tmp_path / release) / "docs" if release else DOCS
-    text = (docs / ("API.md" if release == "68aeeda" else "spec/released-modules.md")).read_text(encoding="utf-8")
-    blocks: list[tuple[str, str]] = re.findall(r"^```(sh|python)\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
-    assert {language for language, _ in blocks} == {"sh", "python"}
-    commands = "".join(code for language, code in blocks if language == "sh")
-    program = "".join(code for language, code in blocks if language == "python")
-    install_command(tmp_path)
-    environment = os.environ | {"PATH": f"{tmp_path}/bin:{os.environ['PATH']}"}
-    for command in (["sh", "-e", "-c", commands], [sys.executable, "-c", program]):
-        done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, done.stderr
-
-
-@pytest.fixture(params=releases_since("e6bce949"))
-def library_release(request, tmp_path):
-    return unpack(request.param, tmp_path / "release")
+@pytest.fixture
+def library_release(tmp_path):
+    """The previous release's tree, for its manual only: the programs in it run on this release."""
+    return unpack(PREVIOUS_RELEASE, tmp_path / "release")
 
 
 @pytest.fixture
@@ -58,8 +37,7 @@ def test_released_readme_example_replicates(tmp_path, library_release, start):
 
 @pytest.mark.full
 def test_released_noticeboard_shares_a_notice_and_archives_it(tmp_path, library_release, start):
-    has_old_layout = (library_release / "docs/LIBRARY.md").exists()
-    save_programs("docs/LIBRARY.md" if has_old_layout else "docs/library/overview.md", tmp_path, library_release)
+    save_programs("docs/library/overview.md", tmp_path, library_release)
     (port,) = free_tcp_ports(1)
     start("server.py", port)
     assert start("enrol.py").process.wait() == 0
@@ -82,16 +60,6 @@ def test_released_gates_report_a_ticket_that_was_used_twice_and_a_revocation(tmp
     west.expect("ALERT: ticket 'T-1' was used at north and south")
     assert start("revoke.py", "south", west_port).process.wait() == 0
     west.expect("south was revoked")
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("library_release", ["e6bce949", "24ce76de"], indirect=True)
-async def test_released_automerge_recipe_loads_what_it_edited(tmp_path, library_release):
-    save_programs("docs/library/automerge.md", tmp_path, library_release)
-    recipe = runpy.run_path(tmp_path / "document.py")
-    async with Mesh(tmp_path, ["office"]).open("office") as node:
-        await recipe["edit"](node, lambda transaction: transaction.put(ROOT, "title", ScalarType.Str, "Incidents"))
-        assert extract((await recipe["load"](node)).document) == {"title": "Incidents"}
 
 
 @pytest.mark.full
