@@ -1,7 +1,5 @@
 """`tapmesh gateway`: run a mesh node that forwards to settlement services and backends."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta, timezone

@@ -9,8 +9,6 @@ durable: the device's own frontier says where each log resumes.
 * A head that is still missing after its transfer is retried with unlimited backoff, so it neither loops nor is lost.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 from typing import Final

@@ -10,8 +10,6 @@
 Every decoder raises a `PeerError` for invalid input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

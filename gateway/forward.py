@@ -16,8 +16,6 @@ lost cursor only causes a resend, and several gateways may upload the same entri
   weak link a large one would never finish and would block everything behind it.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -3,8 +3,6 @@
 The gateway uploads to it over TLS like any other, so the ledger's rules and its acknowledgements are the same.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """The start-up checks of `tapmesh gateway run`, for `doctor`."""
 
-from __future__ import annotations
-
 from dataclasses import fields, replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The checks of `tapmesh board retire` for a gateway or a ledger: what it has not passed on yet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path

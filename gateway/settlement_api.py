@@ -14,8 +14,6 @@ In routes and field names, a `run` is a batch of entries and a `receipt` is a si
 random id that changes when the ledger is restored. Every decoder raises a `PeerError` for invalid input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum

@@ -4,14 +4,11 @@ Shared code states the cause in neutral words, and appends a member of :class:`A
 own supplies them while it runs, as `tapmesh` does with :mod:`mesh.commands.advice`. The library uses the defaults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from enum import Enum, unique
-from typing import TypeAlias
 
-Wording: TypeAlias = str | Callable[..., str]
+type Wording = str | Callable[..., str]
 """A template, or a function that takes the placeholders' values and returns a message (:mod:`mesh.messages`)."""
 
 

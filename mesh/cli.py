@@ -4,8 +4,6 @@ Subcommands are entry points and are loaded on demand. This package therefore im
 and a broken subcommand does not affect the others.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from importlib.metadata import EntryPoint, entry_points

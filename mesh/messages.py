@@ -13,8 +13,6 @@ English text, so exceptions, logs and JSON output need no special handling.
 f-strings, `+` and `str()` return plain strings, which are never translated. Combine messages with the functions here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 
 

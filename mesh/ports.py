@@ -1,7 +1,5 @@
 """Interfaces to the application, keys, storage and the network. The simulator and tests implement them too."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager

@@ -1,18 +1,15 @@
 """Progress of work that grows with the event. A command or an office job chooses the display; the default is none."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
-Update: TypeAlias = Callable[[int, int], None]
+type Update = Callable[[int, int], None]
 """Receives the number of finished items, and their total."""
-Display: TypeAlias = Callable[[str], AbstractContextManager[Update]]
+type Display = Callable[[str], AbstractContextManager[Update]]
 """Shows a step with this label for the duration of a block. Steps may be nested."""
 
-_Item = TypeVar("_Item")
 _DISPLAY: Final = ContextVar[Display | None]("progress display", default=None)
 
 
@@ -47,7 +44,7 @@ def progress_counter(total: int, label: str) -> Iterator[Callable[[int], None]]:
         yield advance
 
 
-def track(items: Collection[_Item], label: str) -> Iterator[_Item]:
+def track[Item](items: Collection[Item], label: str) -> Iterator[Item]:
     """Yield the items, and show how many are done. The loop must not print or ask anything."""
     with show_step(label) as update:
         for done, item in enumerate(items):

@@ -3,8 +3,6 @@
 Addresses are printed most often when they are malformed, so no URL parser is used, and ambiguous text is hidden.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import groupby
 from typing import Final

@@ -1,7 +1,5 @@
 """The installed version of tapmesh."""
 
-from __future__ import annotations
-
 from importlib.metadata import PackageNotFoundError, version
 from typing import Final
 

@@ -19,12 +19,10 @@ NTAG21x chips store packed records with a MAC (:mod:`.entries.packed_record`), e
 rules apply, but with one shared key there are no unknown writers and nothing needs erasing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.core.signing import Domain
@@ -54,7 +52,7 @@ from mesh.payments.entries.wristband_record import (
 from mesh.payments.formats.currency import Currency
 from mesh.ports import StatementSigner
 
-KeysById: TypeAlias = Callable[[bytes], Sequence[bytes]]
+type KeysById = Callable[[bytes], Sequence[bytes]]
 """Maps a 4-byte key id to the matching 32-byte log keys of enrolled devices. Key ids can collide."""
 
 BLANK_SLOT: Final = bytes(SIGNED_RECORD_BYTES)
@@ -142,7 +140,7 @@ class UnreadableWristband:
     """The record version that this chip stores."""
 
 
-CardView: TypeAlias = BlankWristband | ValidWristband | InconsistentWristband | UnreadableWristband
+type CardView = BlankWristband | ValidWristband | InconsistentWristband | UnreadableWristband
 
 
 def seal(record: WristbandRecord, signer: StatementSigner, card_mac_key: bytes | None = None) -> bytes:

@@ -1,7 +1,5 @@
 """`tapmesh reader`: run a point of sale, check its readiness and hardware, and export its texts for translation."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from functools import partial

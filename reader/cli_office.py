@@ -1,7 +1,5 @@
 """`tapmesh wristband personalise` and `reset`. Keep imports light, as in :mod:`reader.cli_wristband`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from contextlib import closing, suppress

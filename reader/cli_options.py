@@ -1,7 +1,5 @@
 """Option types that the register's and the board's commands share."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import click

@@ -1,7 +1,5 @@
 """`tapmesh stall`: a standalone cash register that needs no office or network."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path

@@ -3,8 +3,6 @@
 Keep imports light: every emulated tap starts this command.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from dataclasses import replace

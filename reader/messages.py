@@ -1,7 +1,5 @@
 """Message fragments that several reader packages share."""
 
-from __future__ import annotations
-
 from enum import StrEnum, auto
 from typing import Final
 

@@ -1,13 +1,10 @@
 """The office's work with an NFC reader: personalise wristbands in bulk, and reset them after the event."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
-from typing import TypeAlias
 
 from mesh.office.chip_keys import office_keys
 from mesh.office.key_rollout import KeysRefused
@@ -43,7 +40,7 @@ class Outcome:
     text: str
 
 
-Job: TypeAlias = Callable[[ChipProfile], Outcome]
+type Job = Callable[[ChipProfile], Outcome]
 
 
 class WristbandDesk:

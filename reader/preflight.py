@@ -1,7 +1,5 @@
 """The start-up checks of `tapmesh reader run`, for `doctor`. :mod:`reader.program.nfc_check` tests the NFC reader."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Keeping access codes, ticket codes and PINs out of the log, when staff type or scan one in the wrong place."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

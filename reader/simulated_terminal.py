@@ -4,8 +4,6 @@ Run `python -m reader.simulated_terminal --port 8888`. Type one of `BEHAVIOURS` 
 handled, or `taken` to list the simulated charges.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import aclosing
 from functools import partial

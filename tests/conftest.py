@@ -1,7 +1,5 @@
 """Hypothesis profiles, the suite's plugins, and fixtures for system prerequisites."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Regenerate the screenshots in docs/pictures: all with `make pictures`, or one part with `ARGS=staff`."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import tempfile

@@ -5,8 +5,6 @@ the project (pyproject.toml, commit). Touching a file therefore rebuilds nothing
 interrupted installation is repeated. A file lock serialises concurrent runs.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import subprocess

@@ -12,8 +12,6 @@ wheels only for Linux on x86-64. Elsewhere `run` exits with code 3, and the test
 Hypothesis and the committed corpus.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib.util
 import json

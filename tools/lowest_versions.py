@@ -3,8 +3,6 @@
 `make lock` runs this with the interpreter of .venv-lock, which has uv. A failed environment is kept for inspection.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path

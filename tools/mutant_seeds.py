@@ -3,8 +3,6 @@
 Usage: python -m tools.mutant_seeds SIMULATOR SEED...
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace

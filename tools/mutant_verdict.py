@@ -1,7 +1,5 @@
 """Decide whether an exception shows that a mutant was detected. Also the pytest plugin of tools/mutants.py."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import asdict, dataclass

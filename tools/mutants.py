@@ -27,8 +27,6 @@ inconclusively (tools/mutant_verdict.py). Patches are applied without external t
 hunk must match exactly once.
 """
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import os

@@ -3,8 +3,6 @@
 The first build takes about a minute, so the office does not wait for it. It links to the site as soon as that exists.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Build the archives that install tapmesh without a network (docs/administration/install.md), and print their paths."""
 
-from __future__ import annotations
-
 import argparse
 import gzip
 import hashlib

@@ -5,8 +5,6 @@ a requirement has neither, a marker names an unknown requirement, or a measureme
 marked `skip` or `xfail` are ignored. Tests are only collected; `make test` and `make test-full` run them.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import Counter

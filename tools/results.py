@@ -1,7 +1,5 @@
 """Writes an experiment's result, with the commit and the machine that it was measured on."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

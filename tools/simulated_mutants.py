@@ -20,8 +20,6 @@ A mutant is detected if a seed violates an invariant or crashes conclusively (to
 seed passes without the mutant. The seed in the header `Seed:` is tried first, which only saves time.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Sequence

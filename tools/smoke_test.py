@@ -1,7 +1,5 @@
 """Check that tapmesh works with the libraries of this interpreter's environment. Needs no development tools."""
 
-from __future__ import annotations
-
 import tempfile
 from http.cookiejar import CookieJar
 from importlib import import_module

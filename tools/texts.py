@@ -1,7 +1,5 @@
 """Regenerate the translation template and the sheets for bar staff: python -m tools.texts"""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -7,8 +7,6 @@ Source that matches no commit (uncommitted changes, or a copy without git metada
 labelled ``+local``. Only the standard library is used, because setuptools imports this module.
 """
 
-from __future__ import annotations
-
 import subprocess
 from datetime import UTC, datetime
 from email.parser import HeaderParser
@@ -49,7 +47,7 @@ def _git(tree: Path, *arguments: str) -> str:
     command = ["git", "--no-optional-locks", "--git-dir=.git", *arguments]
     try:
         return subprocess.run(command, cwd=tree, capture_output=True, text=True, check=True).stdout.strip()
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return ""
 
 

@@ -1,7 +1,5 @@
 """Select the runtime packages from a lock file, and fetch their wheels for another machine."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -4,8 +4,6 @@ It needs an x86-64 machine with Debian's `wine`, `wine64` and `binutils`, and mi
 conda-forge. Gaps of Wine 8 are filled here, and never in the product.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

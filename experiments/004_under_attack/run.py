@@ -1,7 +1,5 @@
 """Compare a node's append rate with and without each attack, and write result.json. See README.md."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import signal

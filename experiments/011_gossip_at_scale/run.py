@@ -1,7 +1,5 @@
 """Measure gossip latency and redundancy among 300 readers on a lossy network, and write result.json. See README.md."""
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import sys

@@ -5,8 +5,6 @@
 Needs root, iproute2 and util-linux. The host's network is not affected. See README.md.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """Measure tap latency while the reader catches up with a peer, and write result.json. See README.md."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,7 +1,5 @@
 """Measure decision-to-paint latency with a real reader and browser and an emulated wristband. See README.md."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Measure the time from a pointer going down to the frame that answers it, with a real reader. See README.md."""
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import statistics

@@ -1,7 +1,5 @@
 """Measure the import of 80,000 ticket credits, and a till with and without them."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Measure signing latency with a key file and, if installed, with SoftHSM."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

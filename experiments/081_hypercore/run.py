@@ -1,7 +1,5 @@
 """Run the same work on `mesh.node` and on hypercore, alternately, and print the README's table."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

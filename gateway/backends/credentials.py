@@ -1,7 +1,5 @@
 """The authentication headers of a webhook. Files are read for every request, so rotation needs no restart."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from dataclasses import dataclass, field

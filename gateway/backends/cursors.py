@@ -6,13 +6,11 @@ changes while queued is delivered once. Rewinding the cursor resends rows. The t
 backend has a different `address` key in each outbox, so the outboxes share these tables.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 import apsw
 
@@ -43,10 +41,7 @@ class Change(Protocol):
     def id(self) -> bytes: ...
 
 
-ChangeT = TypeVar("ChangeT", bound=Change)
-
-
-class Outbox(ABC, Generic[ChangeT]):
+class Outbox[ChangeT: Change](ABC):
     """The queues of all backends over one `table`, with the columns `change` and `name`. Writes commit at once."""
 
     def __init__(self, db: apsw.Connection, table: str, schema: str) -> None:

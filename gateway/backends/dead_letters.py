@@ -1,7 +1,5 @@
 """The dead-letter list for operators: taps and sales that a backend rejects or fails on while it accepts others."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads from a local ledger's outboxes how far a backend has come."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
 from itertools import islice

@@ -14,8 +14,6 @@ backend is down and everything waits. If it succeeds, failing batches are halved
 dead letter only if it fails alone, both directly before and directly after a successful control request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum

@@ -4,8 +4,6 @@ The two have separate queues, so a backend that cannot store sales still receive
 a time, because a simple receiver serves only one connection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from dataclasses import replace
 from functools import partial

@@ -4,8 +4,6 @@
 posting, `against`, is the wristband or suspense. Summing an account over all taps gives the ledger's total.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The id and name by which all devices know a backend."""
 
-from __future__ import annotations
-
 import socket
 from functools import cache
 from hashlib import sha256

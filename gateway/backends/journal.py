@@ -1,7 +1,5 @@
 """The local journal of delivered batches, from which a restored backend is brought up to date."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import apsw

@@ -3,14 +3,12 @@
 A `gateway.forwarding.sender.Sender` drives it as if it were a settlement service that signs no acknowledgements.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -23,7 +21,6 @@ from mesh.core.chain import encode_batch, split_batch
 from mesh.core.entry import find_bad_signatures
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, ThreadRunner
 
-_Result = TypeVar("_Result")
 SLICE_ENTRIES: Final = 64
 """Entries posted or verified per step. A step takes a few milliseconds, which bounds the delay to a tap."""
 
@@ -45,7 +42,7 @@ class LedgerUpdater:
         self._limiter = trio.CapacityLimiter(1)
         self._changed = trio.Event()
 
-    async def use(self, work: Callable[[LocalLedger], _Result]) -> _Result:
+    async def use[Result](self, work: Callable[[LocalLedger], Result]) -> Result:
         """Run `work` in the ledger's thread, after any tap in progress has finished."""
         await self._yield_to_tap()
         return await self._in_thread(partial(work, self._ledger), limiter=self._limiter)

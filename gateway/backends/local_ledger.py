@@ -5,8 +5,6 @@ Reusing the settlement service's ledger code guarantees that a backend's totals 
 if one is lost, the logs are posted and delivered again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
@@ -198,7 +196,7 @@ def _stored_generation(path: Path, root: VenueRoot) -> int | None:
     try:
         with closing(open_read_only(path, root.venue_id)) as db:
             return next((number for (number,) in select(db, "SELECT number FROM rules")), None)
-    except (LocalError, StorageError):
+    except LocalError, StorageError:
         return None
 
 

@@ -1,7 +1,5 @@
 """The progress and problems that delivery to a backend reports."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from gateway.backends.event import BackendEvent

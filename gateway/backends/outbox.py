@@ -4,8 +4,6 @@ The table `worth` has one row per tap, with its current posted amount. All rows 
 only causes a full resend.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -5,8 +5,6 @@ would keep its connection slot. If the server itself stalls, the socket is shut 
 the thread. All state is local to the transaction, as PgBouncer's transaction mode requires.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Sequence
 from functools import partial

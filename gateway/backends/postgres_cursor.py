@@ -10,8 +10,6 @@ Another sender that refills the table hides none of these. A role that cannot us
 copy of the checkpoint, and must assume a loss whenever the server's start time changes.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from dataclasses import dataclass
@@ -72,7 +70,7 @@ class _Checkpoint:
 def _decode(checkpoint: str) -> _Checkpoint | None:
     try:
         return _Checkpoint(**json.loads(checkpoint))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
 
 

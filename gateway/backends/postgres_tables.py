@@ -1,7 +1,5 @@
 """The PostgreSQL tables for taps and sales, and the idempotent upsert that writes them. No I/O."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass

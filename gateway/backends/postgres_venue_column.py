@@ -5,8 +5,6 @@ It needs an exclusive lock, however, and other sessions queue behind a request f
 transaction, waits only briefly, and is retried rarely. Delivery never depends on it.
 """
 
-from __future__ import annotations
-
 import time
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 

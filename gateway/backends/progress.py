@@ -4,8 +4,6 @@ The wall clock may have been wrong at any snapshot, or be wrong now. Resending t
 dated as late as any reading of the clock allows, using the uptime, which cannot be set.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
@@ -65,8 +63,9 @@ def record_snapshot(db: apsw.Connection, address: str, cursor: int) -> None:
     now = read_clocks()
     newest = select(db, f"{_SELECT} DESC LIMIT 1", (address,))
     if not newest or now.since(_CLOCKS_ROW.decode(newest[0][1:])) >= SNAPSHOT_INTERVAL_S:
-        row = address, cursor, *_CLOCKS_ROW.encode(now)
-        db.execute("INSERT INTO cursor_snapshot VALUES (NULL, ?, ?, ?, ?, ?)", row)
+        db.execute(
+            "INSERT INTO cursor_snapshot VALUES (NULL, ?, ?, ?, ?, ?)", (address, cursor, *_CLOCKS_ROW.encode(now))
+        )
 
 
 def find_cursor(db: apsw.Connection, address: str, since_s: float) -> int:

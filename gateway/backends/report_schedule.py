@@ -4,8 +4,6 @@ Trouble, late sales and the last sales of a night are reported promptly. Steady 
 take 2 kB, and every device stores them.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, deque
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The file through which a command asks the device's running program to retry its backends at once."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

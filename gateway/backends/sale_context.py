@@ -5,8 +5,6 @@ for, and :meth:`SaleContextIndex.add` returns the subject of each new entry. Tru
 settlement service's reports (docs/spec/sales.md), except that it decides between two names of one cashier.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress

@@ -4,13 +4,11 @@ An event presents the postings of one SALE entry (`views.sales.postings`), with 
 the signed entry and the payment references, because they contain voucher numbers and card terminal responses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from hashlib import sha256
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from gateway.backends.event import BackendEvent, event_time, format_time
 from gateway.settlement.accounting.logs import LedgerLog
@@ -21,7 +19,7 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import DiscountReason, SaleBody, decode_sale
 from mesh.payments.views.sales.postings import LINE_KINDS, Posting, SalesAccount, sale_postings
 
-JsonRow: TypeAlias = dict[str, str | int | None]
+type JsonRow = dict[str, str | int | None]
 
 _LINE_NAMES: Final = {
     SalesAccount.GOODS: "goods",
@@ -122,7 +120,7 @@ class SaleEvent:
         }
 
 
-AnyEvent: TypeAlias = BackendEvent | SaleEvent
+type AnyEvent = BackendEvent | SaleEvent
 
 
 def sale_id(serial: int, nonce: bytes) -> bytes:

@@ -7,8 +7,6 @@ changes its context (`gateway.backends.sale_context`).
 A sale that was signed more than once has one row. As in the reports, the entry that the register wrote first counts.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 from dataclasses import dataclass

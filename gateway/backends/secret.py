@@ -4,8 +4,6 @@ Secrets are stored in a file, one per line. Requests are signed with each, which
 rejected requests. Gateways can share a secret by sharing the file.
 """
 
-from __future__ import annotations
-
 import hmac
 import os
 import secrets

@@ -1,7 +1,5 @@
 """The webhook backend: signed JSON batches over a persistent HTTP connection."""
 
-from __future__ import annotations
-
 import json
 import re
 from codecs import BOM_UTF8

@@ -5,13 +5,11 @@ the backend's own cursor shows a loss. Each backend has its own task and cannot 
 `gateway.backends.delivery`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import count
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import trio
 
@@ -25,7 +23,6 @@ from gateway.backends.sale_outbox import SaleOutbox
 from mesh.limits import UPSTREAM_POLL_S
 from mesh.payments.views.config.document import VenueConfig
 
-_Result = TypeVar("_Result")
 CONTROL_SAMPLES: Final = 4
 """Queued events tried as control requests before each pause, besides the last one delivered and the newest."""
 _GOLDEN_RATIO: Final = 0.6180339887498949
@@ -286,7 +283,7 @@ class DeliveryWorker:
             self._last_failure = response.failure
         return response
 
-    async def _use_outbox(self, work: Callable[[BackendOutbox | SaleOutbox], _Result]) -> _Result:
+    async def _use_outbox[Result](self, work: Callable[[BackendOutbox | SaleOutbox], Result]) -> Result:
         return await self._updater.use(lambda ledger: work(ledger.outbox_of(self._key)))
 
     async def _count_dead_letters(self) -> None:

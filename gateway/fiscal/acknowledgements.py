@@ -4,8 +4,6 @@ An acknowledgement tells a register which of its sales have been processed. It i
 between a sale's two records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, NoReturn
 

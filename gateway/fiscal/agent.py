@@ -5,8 +5,6 @@ retried with the same idempotency key and body. Once that key may have expired, 
 final, the agent checks what the API has recorded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final

@@ -26,8 +26,6 @@ For crash safety, persist the chain before sending its request and again after t
 After a restart with a request in flight, apply :class:`ResponseLost` first.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`tapmesh fiscal`: commands that submit sales to France's fiscal API."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from pathlib import Path

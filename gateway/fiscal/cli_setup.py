@@ -1,7 +1,5 @@
 """`tapmesh fiscal setup` and `tapmesh fiscal probe`: the commands that configure the fiscal agent."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

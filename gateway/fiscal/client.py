@@ -4,8 +4,6 @@ Network errors are returned as :class:`RequestFailure`, and callers interpret re
 default, so that nothing reaches the real service by accident.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -213,7 +211,7 @@ class FiscalClient:
 def _seconds_between(issued_at: str, expires_at: str) -> float:
     try:
         return (datetime.fromisoformat(expires_at) - datetime.fromisoformat(issued_at)).total_seconds()
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return 0.0  # A token of unknown lifetime is not cached.
 
 

@@ -3,8 +3,6 @@
 The API computes its own closings. These derive from the signed log entries alone, so an auditor can reproduce them.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Every field is checked against the fiscal API's constraints, and all problems are reported together.
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections import Counter
@@ -196,7 +194,7 @@ def _parse_day(text: str) -> date:
     try:
         month, day = map(int, text.split("-"))
         return date(_COMMON_YEAR, month, day)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise BadCompany(f'{text!r} is not a month and day of every year, like "07-01" for 1 July') from None
 
 

@@ -6,14 +6,12 @@ other case, including a crash, the systems are marked as unverified, and the age
 before it sends another.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from gateway.fiscal.outbox import FiscalOutbox
 from gateway.fiscal.resources import ApiResource
@@ -25,8 +23,6 @@ from gateway.settlement.storage.store import wait_briefly
 from mesh.commands.running import run_interruptible
 from mesh.core.certificate import VenueRoot
 from mesh.shell.system.log_levels import Level
-
-_Result = TypeVar("_Result")
 
 # Keys of the outbox's configuration table.
 UNVERIFIED_SYSTEMS: Final = "unverified systems"
@@ -55,12 +51,12 @@ async def exclude_other_machines(
                     outbox.keep_fact(_LAST_TURN, json.dumps([lease.generation, lease.history]))
 
 
-def run_exclusively(
-    directory: Path, root: VenueRoot, outbox: FiscalOutbox, work: Callable[[], Awaitable[_Result]]
-) -> _Result:
+def run_exclusively[Result](
+    directory: Path, root: VenueRoot, outbox: FiscalOutbox, work: Callable[[], Awaitable[Result]]
+) -> Result:
     """Run a command's `work` under the lease, or raise `LocalError` if another process keeps it."""
 
-    async def run() -> _Result:
+    async def run() -> Result:
         on_waiting = wait_briefly(
             "Nothing was sent: the database must be running, and this venue's fiscal agent stopped on every machine"
         )

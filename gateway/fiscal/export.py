@@ -11,8 +11,6 @@ about.json          format, decimal separator, time zone and creation time
 ==================  ====================================================================================
 """
 
-from __future__ import annotations
-
 import csv
 import json
 import zipfile

@@ -1,14 +1,12 @@
 """Data formats of the fiscal API: canonical JSON, text, amounts, timestamps and document numbers."""
 
-from __future__ import annotations
-
 import base64
 import re
 import unicodedata
 from collections.abc import Mapping, Sequence
 from datetime import datetime, tzinfo
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 import rfc8785
 
@@ -19,9 +17,9 @@ _RECEIPT_DIGITS: Final = 6
 _NAME_CHARS_MAX: Final = 4
 _TIME_MS_LAST: Final = 253_402_128_000_000
 """30 December 9999. Later times have a five-digit year in some time zones."""
-Json: TypeAlias = "str | bool | Sequence[Json] | Mapping[str, Json]"
+type Json = str | bool | Sequence[Json] | Mapping[str, Json]
 """JSON without numbers. Those are sent as decimal strings, which every serialiser writes identically."""
-JsonObject: TypeAlias = Mapping[str, Json]
+type JsonObject = Mapping[str, Json]
 
 _REPLACED: Final = str.maketrans({"&": "+", "<": "‹", ">": "›"})
 

@@ -1,7 +1,5 @@
 """Lookup of the records that agents have sent to a register's systems at the fiscal API."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Sequence

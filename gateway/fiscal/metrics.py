@@ -5,8 +5,6 @@ therefore read from the ledger as `tapmesh fiscal status` does, but from the age
 with new entries. Each scrape has a time budget for that; the other registers keep their counts until their turn.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Sequence

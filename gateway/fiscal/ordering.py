@@ -9,14 +9,11 @@ restarts, so an unknown log is ignored if the numbering continues without a gap,
 that has lost entries.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from graphlib import TopologicalSorter
-from typing import TypeAlias
 
 from mesh.core.chain import Genesis
 from mesh.core.entry import LOG_ID_BYTES, Entry, entry_id
@@ -47,7 +44,7 @@ def decode_document(entry: Entry) -> SaleBody | ReceiptCopy | None:
     return None
 
 
-_Document: TypeAlias = tuple[Entry, SaleBody | ReceiptCopy]
+type _Document = tuple[Entry, SaleBody | ReceiptCopy]
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,14 +4,12 @@ Submission state can be rebuilt from the signed logs and the API (see `takeover.
 next to the ledger with the API key and a lock that excludes a second agent on this machine.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from urllib.parse import quote
 
 import apsw
@@ -57,7 +55,7 @@ _SAVE_SALE: Final = """
 INSERT INTO sale VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (nonce) DO UPDATE
 SET system = excluded.system, record = excluded.record, rejection = excluded.rejection WHERE rejection != ''
 """
-Row: TypeAlias = tuple[Any, ...]
+type Row = tuple[Any, ...]
 
 
 class AgentAlreadyRunning(LocalError):

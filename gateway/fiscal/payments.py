@@ -4,8 +4,6 @@
 the `wristband_payment` setting.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

@@ -1,11 +1,9 @@
 """The queue of one register's sales and receipt copies that await submission to the fiscal API."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol, TypeVar, TypeVarTuple
+from typing import Protocol
 
 import trio
 
@@ -20,9 +18,6 @@ from gateway.fiscal.takeover import LedgerIncomplete, find_processed, find_resub
 from mesh.core.entry import Entry
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.sale import SaleBody
-
-_Args = TypeVarTuple("_Args")
-_Result = TypeVar("_Result")
 
 
 class SalesSource(Protocol):
@@ -45,7 +40,7 @@ class Worker:
 
     _limiter: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(1))
 
-    async def run(self, call: Callable[[*_Args], _Result], *arguments: *_Args) -> _Result:
+    async def run[*Arguments, Result](self, call: Callable[[*Arguments], Result], *arguments: *Arguments) -> Result:
         return await trio.to_thread.run_sync(call, *arguments, abandon_on_cancel=True, limiter=self._limiter)
 
 

@@ -3,12 +3,10 @@
 The names of the phase classes appear in the output of `tapmesh fiscal run --json` and must not change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 from gateway.fiscal.records import FiscalRecord
 
@@ -91,7 +89,7 @@ class Stopped:
     """The API's error message."""
 
 
-Phase: TypeAlias = New | Live | Outage | Replaying | Closing | Stopped
+type Phase = New | Live | Outage | Replaying | Closing | Stopped
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +152,7 @@ class RejectionCorrected:
     """A system that was stopped by a rejection tries again."""
 
 
-Event: TypeAlias = (
+type Event = (
     Due | ApiReachable | RecordAccepted | ResponseLost | NotSent | RecordNotFound | RecordRejected | RejectionCorrected
 )
 

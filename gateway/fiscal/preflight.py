@@ -1,7 +1,5 @@
 """The start-up checks of `tapmesh fiscal run`, for `doctor`. The fiscal API is not contacted."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

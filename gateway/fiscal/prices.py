@@ -1,7 +1,5 @@
 """Validation of price lists for France, so that errors surface at publication and not during a sale."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

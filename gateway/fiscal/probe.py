@@ -3,8 +3,6 @@
 The first three determine a setting. The others report whether the agent's assumptions hold.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Test records for `tapmesh fiscal probe`, sent to a temporary system and logged to a transcript."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

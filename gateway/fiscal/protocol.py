@@ -4,8 +4,6 @@ A request is built once and stored until its outcome is known. Retries have the 
 makes them safe for a day.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from hashlib import sha256

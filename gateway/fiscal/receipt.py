@@ -4,8 +4,6 @@ The API computes no sums. They group the postings of the lines that the register
 customer's receipt. A refunded line is a RETURN entry with positive amounts; the sums are signed.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

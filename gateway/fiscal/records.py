@@ -13,8 +13,6 @@ Every sale within `mesh.limits` fits the API's limits: 128 lines (API: 1,000), u
 characters (256). Up to 16 tenders (10) are merged in `payments.py`. `prices.py` rejects non-French VAT rates.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

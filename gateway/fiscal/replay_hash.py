@@ -4,8 +4,6 @@ The fiscal API specifies SHA-256 over the canonical content without metadata, se
 where the seed goes. `tapmesh fiscal probe` detects which interpretation a server uses.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from base64 import urlsafe_b64decode

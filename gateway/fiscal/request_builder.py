@@ -1,7 +1,5 @@
 """Builders for the next request of a fiscal submission chain. Each returns the chain with that request in flight."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final

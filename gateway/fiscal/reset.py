@@ -3,8 +3,6 @@
 Each step is idempotent, so running the command again completes an interrupted reset.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Listing, and idempotent creation and update, of the fiscal API's resources. Transient failures are retried."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The service behind `tapmesh fiscal run`: one submission task per register, and one loop that polls the ledger."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from contextlib import closing

@@ -4,8 +4,6 @@ Each call reads a short snapshot, so the service is never blocked. A cursor per 
 skips the entries that have already been processed.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress

@@ -1,12 +1,10 @@
 """Loads what the fiscal commands share from the outbox: API clients, settings and processed sales."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from gateway.fiscal import client as api
@@ -27,7 +25,7 @@ SETTINGS: Final = "settings"
 ZONE: Final = "time zone"
 ABANDONED_LOGS: Final = "logs given up"
 
-OnResponse: TypeAlias = Callable[[Response | api.RequestFailure], None]
+type OnResponse = Callable[[Response | api.RequestFailure], None]
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,5 @@
 """Fiscal API settings: the venue's choices, and behaviour that the API's documentation leaves unspecified."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from enum import Enum

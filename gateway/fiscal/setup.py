@@ -4,8 +4,6 @@ Each step looks for an existing resource first, so setup can be repeated after a
 or on another machine. A duplicate system would be billed, and would receive the register's sales a second time.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ A chain is stored as deterministic CBOR, with each object encoded as `[tag, fiel
 store another, give it a default and append it to its class's names in `_FORMATS`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Per-register submission status for `tapmesh fiscal status`."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from contextlib import closing
 from dataclasses import dataclass

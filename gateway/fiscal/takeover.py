@@ -4,8 +4,6 @@ Each request carries in its metadata what the chain needs to continue. A takeove
 outcome all rely on these functions, so that none of them declares a sale twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Validation against `requests.json`, with error messages that name the field and the rule."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from functools import cache

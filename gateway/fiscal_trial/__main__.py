@@ -5,8 +5,6 @@
 The server prints an API key. Commands on standard input inject faults, move the clock or show the journal.
 """
 
-from __future__ import annotations
-
 import secrets
 from contextlib import aclosing
 from dataclasses import replace

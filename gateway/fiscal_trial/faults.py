@@ -1,7 +1,5 @@
 """Parsers for the mock fiscal API's fault injection and clock commands."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -84,6 +82,6 @@ def parse_clock_offset(text: str, now: datetime, offset: timedelta) -> timedelta
         else:
             offset = datetime.fromisoformat(text) - now
         _ = now + offset
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         raise ValueError("clock takes +23h, -5m, 2026-07-04T21:10:05+02:00, or now") from None
     return offset

@@ -1,7 +1,5 @@
 """Initial state of the mock fiscal API: the account's (GROUP's) API key and, optionally, a provisioned venue."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Audit report of the mock fiscal API: chain integrity, sales, refunds, copies, duplicates and gaps per system."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """The mock's `/records` endpoint. One transaction closes each intention, and both join the system's signed chain."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace

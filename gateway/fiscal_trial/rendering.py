@@ -1,11 +1,9 @@
 """Response bodies of the mock fiscal API's resources, records and paginated lists."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from gateway.fiscal_trial.settings import ListOrder, TimeFormat, TrialSettings
 from gateway.fiscal_trial.state import TrialRecord, TrialResource
@@ -19,7 +17,6 @@ _RECORD_TYPES: Final = (
     "CLOSING::DAILY",
 )
 
-Listed = TypeVar("Listed", TrialRecord, TrialResource)
 
 _DEFAULT_LIMIT: Final = 10
 _TOKEN_PREFIX: Final = b"\xfb\xff\xbf\0"
@@ -111,7 +108,7 @@ def _envelope(content: dict[str, Any], metadata: Mapping[str, str]) -> dict[str,
     return {"content": content, "metadata": metadata} if metadata else {"content": content}
 
 
-def list_page(
+def list_page[Listed: (TrialRecord, TrialResource)](
     path: str,
     query: Mapping[str, str],
     oldest_first: Sequence[Listed],

@@ -1,7 +1,5 @@
 """The mock's replay rules: offline records arrive in order, hash-chained from the last online record (the anchor)."""
 
-from __future__ import annotations
-
 import hmac
 from base64 import b64encode, urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Validation precedes authentication, so a 400 implies nothing about the token.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The mock's provisioning endpoints: organizations, subjects, taxpayers, locations and systems, in that order."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial

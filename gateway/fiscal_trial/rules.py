@@ -3,8 +3,6 @@
 Requests are checked in this order: path and method, headers, query, body, token, idempotency key, endpoint rules.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime

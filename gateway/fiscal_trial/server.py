@@ -1,7 +1,5 @@
 """HTTP server of the mock fiscal API, with fault injection and an adjustable clock."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Settings of the mock fiscal API, one per undocumented behaviour, to test clients against each interpretation."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, fields, replace
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """Immutable state of the mock fiscal API: accounts, tokens, resources and one record chain per system."""
 
-from __future__ import annotations
-
 from base64 import urlsafe_b64encode
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

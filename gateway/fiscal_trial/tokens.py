@@ -1,7 +1,5 @@
 """Issuing and checking of the mock fiscal API's bearer tokens."""
 
-from __future__ import annotations
-
 import math
 from base64 import urlsafe_b64encode
 from collections.abc import Mapping

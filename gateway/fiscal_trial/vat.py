@@ -1,7 +1,5 @@
 """The mock fiscal API's VAT rates, and its checks of a receipt's VAT codes and sums."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from decimal import Decimal
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Wire formats of the mock fiscal API: requests, responses, errors and canonical JSON."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field

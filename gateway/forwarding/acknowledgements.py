@@ -7,8 +7,6 @@
 * Publication waits until all signatures are verified, or for `ACK_DELAY_S_MAX`, so that one entry replaces several.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

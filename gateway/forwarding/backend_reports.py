@@ -1,7 +1,5 @@
 """The task that tells the event how far this device's backends have come (docs/spec/backends.md)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, NoReturn
 

@@ -6,8 +6,6 @@ from periodic observations of its size and of the number of items delivered. A b
 empty has a low age as long as it keeps up.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 from typing import Final

@@ -10,8 +10,6 @@ Individual acknowledgements are still published:
   acknowledged only in batches so far, because a reader needs the acknowledgements of every log that wrote a wristband.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, Protocol
 

@@ -1,7 +1,5 @@
 """Decides when a gateway publishes acknowledgement batches, and which logs they cover. No I/O."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 

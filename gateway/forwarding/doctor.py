@@ -1,7 +1,5 @@
 """The `tapmesh doctor` check of a device's upstream configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from importlib.util import find_spec

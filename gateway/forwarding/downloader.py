@@ -3,8 +3,6 @@
 `gateway.download` decides what to request. The `Replicator` decides when, because uploads share the same connection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Protocol
 

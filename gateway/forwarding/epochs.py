@@ -5,8 +5,6 @@ gateway reports them to the service, and publishes the service's signed *success
 While mesh and ledger agree, this costs no request and no entry.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from typing import Final

@@ -10,8 +10,6 @@ Each becomes an entry on every device, and a register can wait for hours, so rou
 Polling is jittered, so that usually one gateway publishes and the others see its entry.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextlib import suppress

@@ -4,15 +4,13 @@ Each upstream has its own task, so an outage of one does not delay the others. A
 (`gateway.backends.local_ledger`).
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import trio
 
@@ -42,8 +40,8 @@ if TYPE_CHECKING:  # These are imported with the first backend, because most rea
 
 LEDGER_REOPEN_S: Final = 60.0
 """The delay before the local ledger is reopened after a storage error."""
-UpstreamNotice: TypeAlias = SenderNotice | BackendNotice
-Notify: TypeAlias = Callable[[AnyAddress, UpstreamNotice], None]
+type UpstreamNotice = SenderNotice | BackendNotice
+type Notify = Callable[[AnyAddress, UpstreamNotice], None]
 _OPENING: Final = "the local ledger for backends is being opened"
 
 

@@ -5,8 +5,6 @@ is advice and is written without a sync; an unreadable one counts as empty. Ages
 set. Time during which the machine was off is not counted.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterable, Iterator

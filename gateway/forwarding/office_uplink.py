@@ -1,7 +1,5 @@
 """The office's use of its uplink: syncing on demand, so that an office far from the site can fetch and publish."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

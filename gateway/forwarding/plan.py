@@ -1,7 +1,5 @@
 """Decides where a device forwards to. `tapmesh gateway run` and `tapmesh doctor` share these rules. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Final

@@ -7,8 +7,6 @@ between the uploads of a backlog. With a service that is too old to list changes
 While a long poll `is_watching` the ledger, an idle round makes no request, and heartbeats wait for `UPSTREAM_IDLE_S`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field

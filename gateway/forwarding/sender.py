@@ -4,8 +4,6 @@
 backoff, which blocks only this task.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from random import Random

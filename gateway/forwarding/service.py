@@ -1,7 +1,5 @@
 """Connects forwarding to a device program: progress output, the `status` command, and background forwarding."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace

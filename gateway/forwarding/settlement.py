@@ -1,7 +1,5 @@
 """Builds the `Replicator` that connects an open device to one settlement service."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial

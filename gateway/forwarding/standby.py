@@ -4,8 +4,6 @@ A heartbeat reports its author's uplink as working or failing, or not at all whi
 in turn, because they may share one slow link. None stands by for a phone, whose owner pays for the data.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from contextlib import suppress

@@ -5,8 +5,6 @@ sites through the ledger. If every site published it too, each would download a 
 about downloaded entries therefore wait for `UPLOADER_GRACE_S`, and are published only if the uploader has not done so.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from contextlib import suppress

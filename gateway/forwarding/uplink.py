@@ -7,8 +7,6 @@ A sale is settled only when every service that has acknowledged anything has it.
 therefore forwards to all the services that it finds, and drops one only when it is revoked or appears elsewhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass

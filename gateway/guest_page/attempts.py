@@ -1,15 +1,13 @@
 """Limits failed sign-in attempts per client (docs/spec/claims.md). No I/O."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.limits import GUEST_CLIENTS_MAX
 
-Network: TypeAlias = IPv4Network | IPv6Network
+type Network = IPv4Network | IPv6Network
 
 FAILURES_IN_A_BURST: Final = 20
 SECONDS_PER_FAILURE: Final = 6

@@ -3,8 +3,6 @@
 Deleted rows are overwritten, and there is no write-ahead log that could keep a copy of them.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ A photo of the access code is enough to claim, so the page cannot tell the guest
 one browser remove or block another's claim unnoticed: the office learns of the competition, and decides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

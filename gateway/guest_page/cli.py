@@ -1,7 +1,5 @@
 """`tapmesh guest-page`: write the page's settings at the office, and run the page beside the ledger."""
 
-from __future__ import annotations
-
 from functools import partial
 from ipaddress import ip_network
 from pathlib import Path

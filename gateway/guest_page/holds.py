@@ -1,7 +1,5 @@
 """Tells a guest why a claim is held back, and what to do about it. No I/O."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from gateway.guest_page.claims import WristbandClaims

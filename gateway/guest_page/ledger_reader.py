@@ -5,8 +5,6 @@ short transaction of its own. Logs only grow. Ignoring the taps beyond the index
 the ledger exactly as it was when the index was loaded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, cast

@@ -3,8 +3,6 @@
 No snapshot outlives a request: a long one would make SQLite's write-ahead log grow, and hold up PostgreSQL's vacuum.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
 from pathlib import Path

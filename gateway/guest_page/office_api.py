@@ -1,7 +1,5 @@
 """The routes with which the office fetches and erases sealed claims, and sends its lists (docs/spec/claims.md)."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

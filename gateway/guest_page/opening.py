@@ -1,7 +1,5 @@
 """Selects the `LedgerSource` for the value of `--ledger`."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Words a statement and its claims for the guest. No I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Renders the guests' pages in one language."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

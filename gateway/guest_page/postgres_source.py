@@ -1,7 +1,5 @@
 """The guest page's connection to a ledger on PostgreSQL. Its role needs only USAGE and SELECT."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

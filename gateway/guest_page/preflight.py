@@ -1,7 +1,5 @@
 """The start-up checks of `tapmesh guest-page run`, for `doctor`."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from functools import partial
 from typing import Final

@@ -6,8 +6,6 @@ thread would only add a quarter to the CPU time. The reverse proxy queues reques
 Nothing from a request is ever logged, not even in the message of an unexpected exception.
 """
 
-from __future__ import annotations
-
 import re
 import traceback
 from collections.abc import Callable, Iterator, Sequence

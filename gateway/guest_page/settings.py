@@ -1,7 +1,5 @@
 """The page's settings file, which the office writes. None of its keys can sign, write wristbands or open claims."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json
@@ -90,7 +88,7 @@ def read_page_settings(path: Path) -> PageSettings:
             )
             root = parse_venue_root(base64.b64decode(fields["root_certificate"]))
             return PageSettings(root, keys[0], keys[1], keys[2], organiser)
-    except (ValueError, KeyError, TypeError, RecursionError, PeerError):
+    except ValueError, KeyError, TypeError, RecursionError, PeerError:
         pass
     raise LocalError(
         f"{path} is not a settings file for this version of the guest page. Create one at the office with "

@@ -1,7 +1,5 @@
 """Finds the wristband that a request proves access to (docs/spec/claims.md)."""
 
-from __future__ import annotations
-
 import hmac
 import re
 from collections.abc import Mapping, Sequence

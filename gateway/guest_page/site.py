@@ -4,8 +4,6 @@ The server keeps no sessions. Every step is a POST to the same URL, so no secret
 address, and a form from another site achieves nothing without the access code.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import re

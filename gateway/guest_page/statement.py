@@ -1,7 +1,5 @@
 """A wristband's balance and history as a guest sees them, read from the ledger."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from gateway.settlement.accounting.reissues import ReissueTracker

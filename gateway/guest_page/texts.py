@@ -1,7 +1,5 @@
 """The page's fixed texts, by the names that its templates use, and the choice of language."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from typing import Final

@@ -3,8 +3,6 @@
 Neither listener accepts the other's cookie. The organiser's secrets are new at each start, and none is stored.
 """
 
-from __future__ import annotations
-
 import hmac
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The warnings that the organiser has acknowledged. Only the overview uses them; reports and archives list all."""
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from contextlib import suppress

@@ -3,8 +3,6 @@
 A ledger that the office runs itself stays at `event/ledger`. Its register is left out, like every other.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import tarfile

@@ -8,8 +8,6 @@
 * The stream is read to its end, where gzip has the checksum.
 """
 
-from __future__ import annotations
-
 import gzip
 import os
 import shutil

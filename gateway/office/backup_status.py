@@ -5,8 +5,6 @@ it copies anything, and is overdue once either has another. Versions are only co
 clock back hides nothing. A download counts only once the organiser confirms that it is on another disk.
 """
 
-from __future__ import annotations
-
 import tarfile
 from contextlib import suppress
 from pathlib import Path

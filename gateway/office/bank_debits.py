@@ -1,7 +1,5 @@
 """Remember the bank's debits, so that a difference stays on the pages (spec/payout-runs.md, "Debits")."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
@@ -56,7 +54,7 @@ def debit_warnings(
                 continue
             try:
                 check = check_total(run, suffix, int(path.read_bytes()))
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 yield f"The saved debit of {path.stem} cannot be read. Check the debit again."
                 continue
             named = [payout for payout in check.transfers if payout.is_reversed and payout.id.hex() not in credited]

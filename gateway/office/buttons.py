@@ -1,7 +1,5 @@
 """Messages on pages: their page wording, and a button for each remedy that they carry."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple

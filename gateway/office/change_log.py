@@ -1,7 +1,5 @@
 """Who changed what on the office's pages. Signed entries cannot tell, because they all come from one manager device."""
 
-from __future__ import annotations
-
 import json
 import os
 import threading

@@ -1,7 +1,5 @@
 """The geometry of the chart of sales over time. Templates draw it as SVG."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The office holds the other end of the program's standard input. Every system clo
 however it dies, and `--until-eof` then ends the program.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

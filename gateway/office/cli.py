@@ -1,7 +1,5 @@
 """`tapmesh office`: serve the office's pages on this machine, and optionally to paired browsers."""
 
-from __future__ import annotations
-
 import ssl
 import sys
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ The journal's verdict describes the books alone. The office also needs an archiv
 all that an auditor gets once the devices are gone. A backup is only mentioned: it proves nothing about the money.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cached_property
 from pathlib import Path

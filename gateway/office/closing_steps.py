@@ -3,8 +3,6 @@
 `STEPS` is the table: each step has one function, which lists its conditions in order. The first that holds decides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from typing import Final, NamedTuple
 

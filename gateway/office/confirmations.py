@@ -1,7 +1,5 @@
 """Which versions of the lists and settings each device has confirmed: to the office directly, or in a log."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable

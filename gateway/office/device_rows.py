@@ -1,7 +1,5 @@
 """What the office knows about each device, as rows of the Devices page."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Decoding of submitted forms: URL-encoded, or multipart (RFC 7578) if they have a file."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

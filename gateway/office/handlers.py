@@ -1,13 +1,10 @@
 """What a page's handlers receive and return. Handlers block, and run in worker threads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import TypeAlias
 
 from gateway.office.buttons import with_buttons
 from gateway.office.form_data import FormData
@@ -130,8 +127,8 @@ class Submission:
             raise NeedsConfirmation(html, button)
 
 
-PageHandler: TypeAlias = Callable[[Visit], Page | Download]
-ActionHandler: TypeAlias = Callable[[Submission], Done | Page | Download]
+type PageHandler = Callable[[Visit], Page | Download]
+type ActionHandler = Callable[[Submission], Done | Page | Download]
 
 
 @dataclass(frozen=True, slots=True)

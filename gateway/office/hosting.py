@@ -1,7 +1,5 @@
 """Runs the ledger and the register of the office's own computer, with the programs that a board would run."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path

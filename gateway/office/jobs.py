@@ -3,14 +3,12 @@
 A job and its result belong to the user who submitted it. Each user's jobs run in order, and changes run one at a time.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections import defaultdict
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -48,7 +46,7 @@ class Preview:
     button: str
 
 
-Outcome: TypeAlias = Done | Page | Download | Failed | Preview
+type Outcome = Done | Page | Download | Failed | Preview
 
 
 @dataclass(slots=True)

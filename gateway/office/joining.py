@@ -1,7 +1,5 @@
 """The join server of `tapmesh venue welcome`, running only while a join code is unused or the ledger is moving."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Which pages are translated, and what their templates translate with (docs/administration/language.md)."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

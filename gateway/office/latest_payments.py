@@ -3,8 +3,6 @@
 A payment is a receipt, or a tap without one. As in a Z report, untrusted and invalid entries are left out.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass

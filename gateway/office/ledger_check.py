@@ -1,7 +1,5 @@
 """Tests a ledger address before the office publishes it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from gateway.upstreams.settlement import SettlementClient, parse_upstream

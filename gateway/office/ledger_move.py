@@ -4,8 +4,6 @@ This automates replacing a ledger and restoring its backup. Each step is durable
 an interrupted move by repeating its join.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

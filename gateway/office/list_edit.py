@@ -4,8 +4,6 @@ The form sends each cell twice: as typed, and as it was first shown. Only the di
 list, so changes from elsewhere survive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass

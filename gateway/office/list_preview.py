@@ -1,7 +1,5 @@
 """The preview of a price list, a staff list, a delivery or a stock count."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The manual, which the office serves under /help/ if it is installed, and the page that explains each route."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The manual's Markdown pages as plain HTML, for an installation without its site, as after `pip install`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from itertools import pairwise

@@ -8,13 +8,11 @@ Registers pay out for exactly the rows in which Returnable is ticked. No other c
 contradicts it is refused.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from gateway.office.form_data import FormData
 from gateway.office.list_edit import describe_conflict, time_column
@@ -25,7 +23,7 @@ from mesh.office.spreadsheets.grid import quoted
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.formats.currency import Currency
 
-Cells: TypeAlias = Mapping[str, str]
+type Cells = Mapping[str, str]
 
 _RETURNABLE: Final = "returnable"
 """The column of checkboxes, which files do not have, and the text of a ticked one."""

@@ -1,7 +1,5 @@
 """The office's navigation: six entries, their tabs, and where each route belongs among them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

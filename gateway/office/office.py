@@ -1,7 +1,5 @@
 """The state of a running office: its event, and the background work that begins once the event exists."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Awaitable, Callable

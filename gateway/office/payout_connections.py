@@ -1,7 +1,5 @@
 """The office's connections for a payout run: the devices on its network, and the settlement service."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How far the guest payouts have got, from the stored claims, the signed runs and their files. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from enum import StrEnum
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The problems on the Overview, each with one button. The silent registers of a zone that is cut off share a row."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """What a visitor is told about work in another thread: its progress, or why it failed."""
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Runs `tapmesh demo --rehearse` for the organiser, until it is stopped or the office is."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

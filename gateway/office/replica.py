@@ -4,8 +4,6 @@ Reading a large event takes seconds, so it happens in the background, and pages 
 One snapshot serves all pages, because each takes about 45 MB at 400,000 sales.
 """
 
-from __future__ import annotations
-
 import gc
 import math
 import threading

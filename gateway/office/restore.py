@@ -4,8 +4,6 @@ The result counts as a copy (:mod:`mesh.shell.identity.restore_detection`), like
 office enrols nothing until it has synced, and its ledger stays off until the organiser resumes it.
 """
 
-from __future__ import annotations
-
 import secrets
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Who may use which route. The server enforces this table, and pages use it to leave out forms and links."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from enum import IntEnum

@@ -1,7 +1,5 @@
 """The sales in a snapshot of the replica, from indexes that outlive the snapshots."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence

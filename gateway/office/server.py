@@ -3,8 +3,6 @@
 A POST is always answered with a redirect to its job, so reloading a page never repeats an action.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """How far a new event has got towards its first settled sale. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The listener for the team's browsers, which the organiser switches on and off while the office runs."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Stock levels, and the bars that have oversold. Only the office knows these, so they are in no night's report."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final

@@ -4,8 +4,6 @@ Commands and forms therefore open the manager as they always do (:func:`mesh.she
 Whatever they appended is published as soon as the sync resumes.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The names and signs of a wristband's taps on pages. The documents of `tapmesh cases` have neither."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from gateway.office.latest_payments import receipt_label

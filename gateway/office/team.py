@@ -6,8 +6,6 @@ Each pairing is a file, which backups omit. It is named after its own file ident
 restoring a copy of the directory cannot bring back a pairing that was removed either.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import threading

@@ -1,7 +1,5 @@
 """Record the cash and card totals that the treasurer received. The page and the command share this."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """The registers whose payments an amount may lack, as the pages name them. books.html formats such amounts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path

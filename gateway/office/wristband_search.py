@@ -1,7 +1,5 @@
 """Finding a wristband by what a guest can show: its number, its printed code or a ticket."""
 
-from __future__ import annotations
-
 import re
 from contextlib import nullcontext, suppress
 from pathlib import Path

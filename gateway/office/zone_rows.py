@@ -1,7 +1,5 @@
 """The zones on the Overview: how each reaches the ledger, and the sums over its registers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum

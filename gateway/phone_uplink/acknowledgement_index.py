@@ -4,8 +4,6 @@ The index reads the acknowledgement logs backwards, and only until it has what i
 newest entries, and a snapshot covers every log (docs/spec/settlement.md).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress

@@ -5,8 +5,6 @@ A device that exceeds its share is refused. Beyond the overall share requests wa
 devices' passes slows the other phones but does not shut them out.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections import Counter, defaultdict

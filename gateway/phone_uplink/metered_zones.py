@@ -1,7 +1,5 @@
 """A gateway's side of metered zones: which entries they are due, and when a relaying phone should ask again."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """A gateway's side of `POST /round`: what it sends a phone that relays for a bar, or that delivers out of range."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

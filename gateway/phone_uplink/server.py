@@ -1,7 +1,5 @@
 """The HTTP handlers of the public endpoint (docs/spec/phone-uplink.md). A reverse proxy provides HTTPS."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Opens the public endpoint once the venue configuration has `phone_uplink`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import trio

@@ -1,7 +1,5 @@
 """`tapmesh selftest`: guides an operator through offline tests of a register in a test event."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Final

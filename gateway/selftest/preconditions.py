@@ -4,8 +4,6 @@ Prices and stock are signed on the administration host (the office), which has t
 lists the commands to run there.
 """
 
-from __future__ import annotations
-
 import csv
 import shlex
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 A script can replace the operator by reading the steps as JSON and replying with a line to each.
 """
 
-from __future__ import annotations
-
 import os
 import select
 from collections import deque

@@ -9,8 +9,6 @@ Disconnection is inferred from sales not arriving, which is meaningful only if t
 :meth:`SelftestRunner.check_connection` runs before the first test and after any test that did not pass.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A snapshot of one register's sales and stock in the ledger, with consistency checks."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A minimal client of the online shop API (docs/administration/shop-api.md), for the last-unit test."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Audits a ledger by replaying its entries into a scratch ledger and comparing the two."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing

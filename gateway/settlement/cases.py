@@ -1,7 +1,5 @@
 """Opens the ledger for `tapmesh cases`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path

@@ -4,8 +4,6 @@ It is a cache, and can always be deleted. A running service refreshes it in a ch
 the ledger and so delays no upload. A query refreshes it if it is far behind, as after a change of format.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Child processes for long reads of the ledger. Unlike threads, they do not compete with uploads for the GIL."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

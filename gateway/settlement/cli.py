@@ -1,7 +1,5 @@
 """`tapmesh settlement`: run the service, and inspect, verify or back up its ledger."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from pathlib import Path

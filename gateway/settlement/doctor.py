@@ -1,7 +1,5 @@
 """The `tapmesh doctor` check of a settlement service's database."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from gateway.settlement.opening import configured_database, locate_ledger

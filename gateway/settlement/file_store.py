@@ -1,7 +1,5 @@
 """A device directory whose ledger is its SQLite file."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractContextManager, asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from pathlib import Path

@@ -4,8 +4,6 @@ A fiscal acknowledgement states which sales of a register the tax authority's AP
 one when serving it, so the agent needs no key.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable
 from dataclasses import dataclass, replace

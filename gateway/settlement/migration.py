@@ -4,8 +4,6 @@ The copy is one transaction. It commits only after every row was read back and t
 failure or an interruption leaves the database as it was. The SQLite file is only read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds the ledger of a settlement service's directory: the database of the setting `ledger`, or else its file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

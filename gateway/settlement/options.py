@@ -1,7 +1,5 @@
 """The options of the commands that run a ledger. `tapmesh gateway` imports this module, so it must stay light."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

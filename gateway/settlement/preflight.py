@@ -1,7 +1,5 @@
 """The start-up checks of `tapmesh settlement run`, for `doctor`. :mod:`gateway.settlement.doctor` opens the ledger."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

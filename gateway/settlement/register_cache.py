@@ -4,8 +4,6 @@ The figures come from the ledger's own rows, like those of a report without the 
 report's views. Each is stored with a digest of all that it depends on. The file can always be deleted.
 """
 
-from __future__ import annotations
-
 import json
 import zlib
 from collections.abc import Container

@@ -5,8 +5,6 @@ ledger's taps say. That one rule covers a new sale, a correction, a crash before
 devices return updates that the ledger had lost. It stores nothing but the entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -3,8 +3,6 @@
 The file is a disposable cache. Like an announcement, a saved address is only a hint, and is verified before each use.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Common parts of backend addresses: the prefixes, the storage key, and secrets in the query."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Final
 from urllib.parse import unquote, unquote_plus

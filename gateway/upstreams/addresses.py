@@ -1,12 +1,10 @@
 """Parses `--upstream` values: a settlement service, a webhook, or a PostgreSQL database."""
 
-from __future__ import annotations
-
 import ipaddress
 import ssl
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import SplitResult, urlsplit
 
 from gateway.upstreams.address_parts import (
@@ -75,8 +73,8 @@ class WebAddress:
         return f"{scheme}://{self.authority}{self.target.partition('?')[0]}"
 
 
-BackendAddress: TypeAlias = WebAddress | PostgresAddress
-AnyAddress: TypeAlias = SettlementAddress | BackendAddress
+BackendAddress = WebAddress | PostgresAddress
+type AnyAddress = SettlementAddress | BackendAddress
 
 
 BACKEND_ONLY_PROBLEM: Final = (

@@ -4,8 +4,6 @@ They are unauthenticated hints. Each response is read on its own instead of thro
 cannot replace or withdraw a true one.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress

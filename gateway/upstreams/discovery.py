@@ -1,7 +1,5 @@
 """Finds a venue's settlement services on the local network, and verifies each announcement with a TLS handshake."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
@@ -44,7 +42,7 @@ async def discover_ledgers(
             with limit.slot(HANDSHAKE_S_MAX):
                 await trio.sleep(_IPV6_DELAY_S if ":" in address.host else 0)
                 serial = await _identify(address, context, identity.root)
-        except (PeerError, OSError, trio.BrokenResourceError, trio.TooSlowError):
+        except PeerError, OSError, trio.BrokenResourceError, trio.TooSlowError:
             return
         finally:
             probing.discard(address)
@@ -68,7 +66,7 @@ def with_interface_name(address: SettlementAddress) -> SettlementAddress | None:
         return SettlementAddress(f"{host}%{socket.if_indextoname(int(scope))}", address.port)
     except ValueError:
         return address
-    except (OSError, OverflowError):
+    except OSError, OverflowError:
         return None
 
 

@@ -4,8 +4,6 @@ It uses httpx2's transport and not its `AsyncClient`, so there are no cookies, r
 URLs. Deadlines measure inactivity, because a large body can take minutes over a slow link.
 """
 
-from __future__ import annotations
-
 import math
 import socket
 import ssl

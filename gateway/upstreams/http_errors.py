@@ -1,7 +1,5 @@
 """The error of the HTTP client, and readable descriptions of its causes."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ libpq parses it when connecting. This module only splits it for printing, becaus
 `urllib` rejects lists of hosts.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from dataclasses import dataclass

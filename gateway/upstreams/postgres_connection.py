@@ -1,7 +1,5 @@
 """Connecting to PostgreSQL, for the backend and the ledger. psycopg is optional, so it is imported on first use."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Iterator, Mapping

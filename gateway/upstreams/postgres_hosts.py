@@ -4,19 +4,15 @@ libpq does neither. It trusts what it is told at login, which a pooler answers f
 and its timeouts detect only a peer whose kernel has stopped responding. This module imports psycopg, which is optional.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import time
 from collections.abc import Callable, Generator, Mapping
 from contextlib import suppress
-from typing import Any, Final, NamedTuple, Self, TypeVar
+from typing import Any, Final, NamedTuple, Self
 
 import psycopg
 from psycopg.conninfo import conninfo_attempts, timeout_from_conninfo
-
-_Result = TypeVar("_Result")
 
 _STATE: Final = """
 SELECT NOT current_setting('transaction_read_only')::bool, pg_is_in_recovery(),
@@ -88,7 +84,7 @@ class HostConnection(psycopg.Connection[Any]):
         with suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(self.fileno())) as copy:
             copy.shutdown(socket.SHUT_RDWR)
 
-    def wait(self, gen: Generator[Any, Any, _Result], *args: Any, **kwargs: Any) -> _Result:
+    def wait[Result](self, gen: Generator[Any, Any, Result], *args: Any, **kwargs: Any) -> Result:
         try:
             return super().wait(self._watch(gen), *args, **kwargs)
         except psycopg.OperationalError:
@@ -98,7 +94,7 @@ class HostConnection(psycopg.Connection[Any]):
         finally:
             self._silent_since = None
 
-    def _watch(self, steps: Generator[Any, Any, _Result]) -> Generator[Any, Any, _Result]:
+    def _watch[Result](self, steps: Generator[Any, Any, Result]) -> Generator[Any, Any, Result]:
         """Relay psycopg's steps. It resumes them when the socket is ready, and also ten times a second."""
         self._silent_since = time.monotonic()
         try:
@@ -111,7 +107,7 @@ class HostConnection(psycopg.Connection[Any]):
                     self.interrupt()
                 wanted = steps.send(ready)
         except StopIteration as done:
-            result: _Result = done.value
+            result: Result = done.value
             return result
 
 

@@ -3,8 +3,6 @@
 `HTTP_PROXY` never applies, because plain HTTP is allowed on loopback only.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Name resolution that falls back on the IP address at which the ledger was last verified (docs/spec/uplink.md)."""
 
-from __future__ import annotations
-
 import json
 import math
 import socket

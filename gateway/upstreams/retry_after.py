@@ -1,7 +1,5 @@
 """The `Retry-After` and `Date` headers (RFC 9110, sections 10.2.3 and 5.6.7), for all HTTP clients."""
 
-from __future__ import annotations
-
 import re
 from email.utils import mktime_tz, parsedate_tz
 from typing import Final
@@ -37,5 +35,5 @@ def parse_http_date(text: str) -> float | None:
     try:
         fields = parsedate_tz(text)
         return None if fields is None else float(mktime_tz(fields))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None

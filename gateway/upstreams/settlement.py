@@ -3,8 +3,6 @@
 No request is sent unless the server presents an unrevoked certificate of this venue with the role `settlement`.
 """
 
-from __future__ import annotations
-
 import math
 import ssl
 import time

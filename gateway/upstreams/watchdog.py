@@ -5,8 +5,6 @@ record can take longer than the timeout. `TCP_USER_TIMEOUT` would not see past a
 window.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 import sys

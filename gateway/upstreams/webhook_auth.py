@@ -3,8 +3,6 @@
 Neither part of a URL is sent as such, and neither belongs to the backend's identity.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,13 +1,11 @@
 """Signs and stores the logs of generated devices, without the validation and syncs of a real device."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import NONCE_BYTES, KnownHead, PackedBatch, encode_batch, encode_genesis
@@ -18,7 +16,7 @@ from mesh.payments.entries.wristband_record import key_id
 from mesh.shell.identity.keys import FileKey
 from mesh.shell.storage.store import BatchStore, Durability
 
-Draft: TypeAlias = tuple[Kind, bytes]
+type Draft = tuple[Kind, bytes]
 
 
 class Commit(NamedTuple):

@@ -1,7 +1,5 @@
 """`tapmesh bench`: benchmark commands with text or JSON output."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Storage options for the tap benchmark, including an SQLite VFS that simulates slow flash."""
 
-from __future__ import annotations
-
 import math
 import random
 import tempfile

@@ -1,7 +1,5 @@
 """The machine that runs a benchmark: its description, and the priority of the measured reader."""
 
-from __future__ import annotations
-
 import os
 import platform
 import sys

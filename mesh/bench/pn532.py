@@ -10,8 +10,6 @@ the 2 ms that the fastest command took. There, a poll that starts the field and 
 being repeated after 6 ms (github.com/Proxmark/proxmark3/issues/412).
 """
 
-from __future__ import annotations
-
 import errno
 import time
 from collections import Counter, deque

@@ -1,7 +1,5 @@
 """Radio errors for the emulated NFC readers: what can happen to a command and its response. No I/O."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """An emulated PN532 behind a pseudo-terminal, which responds no sooner than a real board on a real line would."""
 
-from __future__ import annotations
-
 import os
 import select
 import termios

@@ -3,8 +3,6 @@
 Only the ledger's work is timed, with each upload durable before the next. Signature verification is timed separately.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The PostgreSQL side of `tapmesh bench settle`. Each ledger is a schema with a random name, dropped afterwards."""
 
-from __future__ import annotations
-
 import multiprocessing
 import secrets
 import time

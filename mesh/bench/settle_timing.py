@@ -1,7 +1,5 @@
 """Times the posting of the same uploads to one or more ledgers."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The uploads that `tapmesh bench settle` posts."""
 
-from __future__ import annotations
-
 import heapq
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator

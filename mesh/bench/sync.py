@@ -5,8 +5,6 @@ and the last batch is committed. The baseline runs in every round, so that it se
 which receives the same entries without payment views. Medians are reported.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import statistics

@@ -6,8 +6,6 @@ sync_process bare DIR PORT DIGEST       replicate with the node of :mod:`mesh.no
 sync_process limit DIR                  baseline: decode, check links and insert, without network, views or TLS
 """
 
-from __future__ import annotations
-
 import json
 import resource
 import socket

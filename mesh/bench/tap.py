@@ -4,8 +4,6 @@ A reader starts with the previous day's logs and sells while replicating the res
 fresh reader replaces it, so nearly every tap competes with replication. :mod:`mesh.bench.tap_process` times the taps.
 """
 
-from __future__ import annotations
-
 import json
 import pickle
 import shutil

@@ -8,8 +8,6 @@ being slept. Background work may finish during that time, as it would with a rea
 if it outlasts the air time.
 """
 
-from __future__ import annotations
-
 import json
 import pickle
 import random
@@ -22,7 +20,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import click
 import trio
@@ -55,8 +53,6 @@ from reader.tap.events import Amber, Green, Red, Screen
 from reader.tap.latency_recorder import LatencyRecorder
 from reader.tap.venue_views import VenueViews
 from reader.wristbands.terms import VenueTerms
-
-_Result = TypeVar("_Result")
 
 LOOPBACK: Final = "127.0.0.1"
 PRODUCTS: Final = tuple(
@@ -104,7 +100,9 @@ class ThreadTracker:
         self._running = 0
         self._ended = trio.Event()
 
-    async def __call__(self, work: Callable[[], _Result], *, limiter: trio.CapacityLimiter | None = None) -> _Result:
+    async def __call__[Result](
+        self, work: Callable[[], Result], *, limiter: trio.CapacityLimiter | None = None
+    ) -> Result:
         self._running += 1
         try:
             return await SYSTEM_RUNTIME.in_thread(work, limiter=limiter)

@@ -4,8 +4,6 @@ Its last line is the JSON event `stalls`. For each tenth of a second of `time.mo
 that a step of the event loop took, and the most that a sync wrote to simulated flash.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import sys

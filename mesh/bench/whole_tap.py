@@ -4,14 +4,12 @@ The real reader program sells in a new event, and headless Chromium shows its pa
 PN532 on a paced serial line (:mod:`mesh.bench.serial_line`), so all modelled time really elapses.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import dropwhile
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import trio
 
@@ -43,7 +41,7 @@ STAGES: Final = ("waiting_for_poll", "air", "pn532_firmware", "serial_line", "so
 READER_STAGES: Final = tuple(stage.name.lower() for stage in Measure if Measure.READ <= stage <= Measure.COMMIT)
 """The reader's own account of the time between the poll and the painting."""
 
-_Timing: TypeAlias = dict[str, float]
+type _Timing = dict[str, float]
 """A tap's total and stages in microseconds, and its commands and bytes."""
 
 

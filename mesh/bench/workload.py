@@ -4,8 +4,6 @@ The data is valid throughout: linked and authenticated wristband records, signed
 cloned wristband spends the same record at two readers.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """An in-memory wristband for `tapmesh bench tap`: the reader's chip driver wired directly to the emulator."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

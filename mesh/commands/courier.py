@@ -4,8 +4,6 @@ A courier synchronises with the devices that it can reach, and reports when it h
 on one network, with `--separate-zones`, typing `walk ZONE` stands for carrying it to another zone.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Find the event directory for a command without `--venue`, such as one that the night report printed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """`tapmesh device`: file-based enrolment and maintenance, run on the device itself."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

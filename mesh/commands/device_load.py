@@ -1,7 +1,5 @@
 """`tapmesh device load`: import a bootstrap bundle, another device's entries, or a ledger's."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`tapmesh doctor`: run readiness checks on a device. Other packages add checks through entry points."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ It parses each program's real command, with the device's settings, and runs the 
 (:mod:`mesh.payments.service.preflight`).
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress

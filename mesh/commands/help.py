@@ -1,7 +1,5 @@
 """The command list and the examples in `--help`, kept as data so that printing them imports no command."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import click

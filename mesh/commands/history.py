@@ -3,8 +3,6 @@
 :mod:`mesh.payments.views.monitoring.lost_devices` defines the categories.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from pathlib import Path

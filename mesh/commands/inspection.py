@@ -1,7 +1,5 @@
 """Helpers for the read-only commands that inspect a device directory."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence

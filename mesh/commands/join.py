@@ -1,7 +1,5 @@
 """`tapmesh join`: enrol this device with a join code."""
 
-from __future__ import annotations
-
 import shlex
 from functools import partial
 from pathlib import Path

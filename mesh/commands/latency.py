@@ -1,7 +1,5 @@
 """`tapmesh latency`: tap latency percentiles and their causes, read from the replicated telemetry logs."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import time

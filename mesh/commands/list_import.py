@@ -1,7 +1,5 @@
 """Shared parts of the commands that take a list: file limits, notes, confirmation and `--dry-run`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`tapmesh log`: read-only inspection and verification of a running, stopped or damaged device's store."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass

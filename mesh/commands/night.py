@@ -1,7 +1,5 @@
 """`tapmesh night show`: report whether a night is complete."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import click

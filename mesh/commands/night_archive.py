@@ -1,7 +1,5 @@
 """`tapmesh night close` and `tapmesh night verify`: write and check the signed archive of a night."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """`tapmesh node`: run a device that only replicates logs, such as a manager's device or a spare."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import click

@@ -8,8 +8,6 @@
 - 5: `tapmesh status` only: the device is not running, so its on-disk state was shown
 """
 
-from __future__ import annotations
-
 import sys
 import textwrap
 from collections.abc import Iterable, Iterator

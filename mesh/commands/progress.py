@@ -1,7 +1,5 @@
 """A progress bar for commands that read a whole event."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager

@@ -1,7 +1,5 @@
 """Reopen a running program's page for somebody who has closed its tab and repeats the command."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Final

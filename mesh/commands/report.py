@@ -1,13 +1,11 @@
 """`tapmesh report`: a cash register's takings and Z reports, from a device, the ledger or an archive."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from operator import attrgetter, itemgetter
 from pathlib import Path
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import click
 
@@ -110,7 +108,7 @@ class _Source(NamedTuple):
     drawers: Drawers = NO_DRAWERS
 
 
-_DrawerReader: TypeAlias = Callable[[Holdings], Drawers]
+type _DrawerReader = Callable[[Holdings], Drawers]
 
 
 def _read(

@@ -1,7 +1,5 @@
 """The source and the scope of a report: a device's directory, the ledger's, or an archive; the event or one night."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,25 +1,20 @@
 """Orderly Ctrl-C handling for commands that run under trio."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TypeVar
 
 import trio
 
 from mesh.shell.system.interrupts import CTRL_C, receive_signals
 
-_Result = TypeVar("_Result")
 
-
-def run_interruptible(work: Callable[[], Awaitable[_Result]]) -> _Result:
+def run_interruptible[Result](work: Callable[[], Awaitable[Result]]) -> Result:
     """Like `trio.run`, but Ctrl-C cancels `work` at a checkpoint and then raises `KeyboardInterrupt`.
 
     By default the exception can strike anywhere, even inside trio's own functions. That can leave a subprocess half
     started, for example, and Python then prints a warning.
     """
 
-    async def run_until_signal() -> _Result:
+    async def run_until_signal() -> Result:
         with receive_signals(CTRL_C) as signals:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(_raise_at_signal, signals)

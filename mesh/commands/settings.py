@@ -4,8 +4,6 @@
 `--dir` is parsed first because it locates the device's file. :mod:`.service.settings` defines the settings.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """`tapmesh status`: query a running device over its status socket, or read a stopped device's files."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from pathlib import Path

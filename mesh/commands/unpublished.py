@@ -5,8 +5,6 @@ Everything that devices must learn is an entry in a log of the office's manager.
 therefore has to remember to report its changes.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Command options, derived from the declarations of the venue's settings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reads the bytes and LEB128 numbers of Automerge's format, for the library's documents and the venue configuration."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _NUMBER_BYTES_MAX: Final = 10

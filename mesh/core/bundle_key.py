@@ -13,8 +13,6 @@ A generation is the union of its boxes in any number of entries, by any managers
 one key, so that no manager can give two devices different ones unnoticed. Courier devices get no box.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

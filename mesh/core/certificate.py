@@ -15,8 +15,6 @@ A device certificate must:
 Validity dates are ignored, because devices boot without a clock. Trust ends only by revocation.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from dataclasses import dataclass

@@ -12,12 +12,10 @@
 Timestamps are only the author's claim, and are never compared with a clock.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias, cast
+from typing import Final, cast
 
 import cbor2
 
@@ -45,7 +43,7 @@ from mesh.limits import (
     KNOWN_HEADS_MAX,
 )
 
-Fields: TypeAlias = tuple[int, bytes, int, bytes, int, int, bytes]
+type Fields = tuple[int, bytes, int, bytes, int, int, bytes]
 """An entry's (version, log_id, seq, prev, time_ms, kind, body). At run time this is the decoder's list."""
 
 NONCE_BYTES: Final = 16

@@ -7,17 +7,15 @@ requiring that re-encoding gives the same bytes. Tags are refused before cbor2 l
 and 29) would let a few hundred bytes stand for more than any memory holds, and bignums for more than any integer here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Final, NoReturn, TypeAlias, cast
+from typing import Any, Final, NoReturn, cast
 
 import cbor2
 
 from mesh.errors import PeerError
 from mesh.limits import CBOR_DEPTH_MAX
 
-Value: TypeAlias = "int | bytes | str | bool | None | Sequence[Value]"
+type Value = int | bytes | str | bool | None | Sequence[Value]
 
 HEAD_BYTES_BY_BITS: Final = (2,) * 9 + (3,) * 8 + (5,) * 16 + (9,) * 32
 """The size of the shortest head for an integer or length of 24 or more, by its bit length. Smaller ones take a byte."""

@@ -1,7 +1,5 @@
 """Validation and normalisation of device names, which must be printable and fit a certificate's common name."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from functools import lru_cache

@@ -10,8 +10,6 @@ secret nor trusted: the operator compares its fingerprint on both screens. The b
 device needs before it can sell: the venue configuration and the certificates issued so far.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

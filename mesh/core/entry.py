@@ -12,8 +12,6 @@ The body is opaque here. An entry with an unknown kind or a malformed body is st
 has no effect. See docs/spec/entry.md.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

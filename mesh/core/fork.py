@@ -4,8 +4,6 @@ The body is ``[genesis, entry, entry]``. The genesis carries the author's certif
 venue root. The entries are sorted by id, so that every node builds the same bytes from the same evidence.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from mesh.core.certificate import VenueRoot

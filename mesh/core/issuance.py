@@ -1,7 +1,5 @@
 """Certificate issuance (docs/spec/certificate.md). The caller supplies keys and random serial numbers."""
 
-from __future__ import annotations
-
 import datetime
 from typing import Final
 

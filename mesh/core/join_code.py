@@ -14,8 +14,6 @@ eavesdropper cannot guess it offline. See docs/spec/join.md.
 The check character is a Reed-Solomon symbol over GF(32). It detects any single wrong character and any transposition.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from typing import Final

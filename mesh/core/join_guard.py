@@ -4,8 +4,6 @@ The server delays its reply to a wrong code while the connection stays counted, 
 guess rate. An address is blocked after too many wrong codes. After `JOIN_WRONG_CODES_MAX` in total the server stops.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from enum import Enum

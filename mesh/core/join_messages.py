@@ -6,8 +6,6 @@
     refusal = [0, reason]       server -> client, in place of any reply
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ A payment device lists all its earlier logs in each genesis, which takes quadrat
 lists only the heads of its lane that no other genesis lists, usually one, and its nonce has the log's number.
 """
 
-from __future__ import annotations
-
 from mesh.core.chain import Genesis, KnownHead
 from mesh.core.kinds import Lane
 from mesh.core.log_flags import stated_log_number

@@ -11,8 +11,6 @@ Released devices reject a genesis with another field or lane, but accept any non
 random, and so have no flags. A flag is only its author's claim: it affects priorities and formats, never validity.
 """
 
-from __future__ import annotations
-
 from enum import IntFlag
 from typing import Final
 

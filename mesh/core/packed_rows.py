@@ -3,8 +3,6 @@
 A table keeps all its keys in memory, and reads them at every start. Rows are therefore grouped under a few short keys.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

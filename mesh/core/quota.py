@@ -10,8 +10,6 @@ restarts, and leads every replica that receives it to the same verdict.
 * Entries up to a revocation's cutoff are always admitted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final

@@ -18,8 +18,6 @@ Statements merge independently of their order (docs/spec/revocation.md):
 * If several share that number, an entry must be valid under all of them, until a higher number resolves the conflict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, TypeGuard

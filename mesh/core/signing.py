@@ -12,11 +12,9 @@ log prove a fork, even if a bug caused them. :class:`EquivocationGuard` enforces
 The guard's state need not be durable, because every process opens new logs (docs/adr/0080).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import Enum
-from typing import Final, TypeAlias, cast
+from typing import Final, cast
 
 from mesh.core.chain import EntryBatch, Fields, KnownHead
 from mesh.core.codec import Value, encode
@@ -54,11 +52,11 @@ class Domain(Enum):
     TRADER_STATEMENT = b"tapmesh/statement/1"
 
 
-RawSign: TypeAlias = Callable[[bytes], bytes]
+type RawSign = Callable[[bytes], bytes]
 """Returns the 64-byte Ed25519 signature (RFC 8032) of any message. A signer never exposes this."""
-Contents: TypeAlias = Sequence[tuple[int, bytes]]
+type Contents = Sequence[tuple[int, bytes]]
 """The kind and body of each of several entries."""
-SignStatement: TypeAlias = Callable[[Domain, bytes], bytes]
+type SignStatement = Callable[[Domain, bytes], bytes]
 """Returns the 64-byte signature of a message under a domain, like `mesh.ports.StatementSigner.sign`."""
 
 

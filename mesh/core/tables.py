@@ -8,14 +8,11 @@ Saving takes two steps, so that it can run in another thread while entries are f
 the changes in constant time, and :meth:`Tables.end_save` releases them once they are stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import cbor2
 
-_Value = TypeVar("_Value")
 RELEASED_PER_STEP: Final = 256
 
 
@@ -37,7 +34,7 @@ def _unchanged(value: Any) -> Any:
     return value
 
 
-class Table(Generic[_Value]):
+class Table[Value]:
     """A mapping from bytes to values other than None. Create it with :meth:`Tables.open`.
 
     Only a value returned by :meth:`edit` may be modified in place, and only until the current fold returns.
@@ -47,20 +44,20 @@ class Table(Generic[_Value]):
         self,
         name: str,
         saved: SavedTables | None,
-        encode: Callable[[_Value], object],
-        decode: Callable[[Any], _Value],
+        encode: Callable[[Value], object],
+        decode: Callable[[Any], Value],
         cached: bool,
     ) -> None:
         self._name, self._saved, self._encode, self._decode = name, saved, encode, decode
-        self.changed: dict[bytes, _Value | None] = {}
+        self.changed: dict[bytes, Value | None] = {}
         """The values written since the last checkpoint began; None marks a deletion. Hot loops may use it directly."""
-        self._saving: dict[bytes, _Value | None] = {}
+        self._saving: dict[bytes, Value | None] = {}
         self._keys = () if saved is None else saved.keys(name)
         self._is_cached = cached
-        self._cache: dict[bytes, _Value] = {}
+        self._cache: dict[bytes, Value] = {}
         """Saved values. Even an uncached table keeps the last one, because a tap reads its wristband several times."""
 
-    def get(self, key: bytes) -> _Value | None:
+    def get(self, key: bytes) -> Value | None:
         if key in self.changed:
             return self.changed[key]
         if key in self._saving:
@@ -76,7 +73,7 @@ class Table(Generic[_Value]):
             self._cache[key] = value
         return value
 
-    def edit(self, key: bytes, default: Callable[[], _Value]) -> _Value:
+    def edit(self, key: bytes, default: Callable[[], Value]) -> Value:
         """Return the key's value for modification in place, inserting `default()` if there is none."""
         value = self.changed.get(key)
         if value is None:
@@ -88,7 +85,7 @@ class Table(Generic[_Value]):
             self.changed[key] = value
         return value
 
-    def pop(self, key: bytes) -> _Value | None:
+    def pop(self, key: bytes) -> Value | None:
         """Remove a key, and return its value or None."""
         value = self.get(key)
         if key in self._keys or key in self._saving:
@@ -97,13 +94,13 @@ class Table(Generic[_Value]):
             self.changed.pop(key, None)
         return value
 
-    def __getitem__(self, key: bytes) -> _Value:
+    def __getitem__(self, key: bytes) -> Value:
         value = self.get(key)
         if value is None:
             raise KeyError(key)
         return value
 
-    def __setitem__(self, key: bytes, value: _Value) -> None:
+    def __setitem__(self, key: bytes, value: Value) -> None:
         self.changed[key] = value
 
     def __contains__(self, key: object) -> bool:
@@ -125,10 +122,10 @@ class Table(Generic[_Value]):
     def __bool__(self) -> bool:
         return any(key in self for keys in (self.changed, self._saving, self._keys) for key in keys)
 
-    def items(self) -> Iterator[tuple[bytes, _Value]]:
+    def items(self) -> Iterator[tuple[bytes, Value]]:
         return ((key, self[key]) for key in self)
 
-    def scan(self) -> Iterator[tuple[bytes, _Value]]:
+    def scan(self) -> Iterator[tuple[bytes, Value]]:
         """Like :meth:`items`, but faster for a large table. No checkpoint may be saved meanwhile."""
         newer = self._saving | self.changed
         for key, encoded in () if self._saved is None or not self._keys else self._saved.scan(self._name):
@@ -165,14 +162,14 @@ class Tables:
         self.saved = saved
         self._tables: dict[str, Table[Any]] = {}
 
-    def open(
+    def open[Value](
         self,
         name: str,
         *,
-        decode: Callable[[Any], _Value] = _unchanged,
-        encode: Callable[[_Value], object] = _unchanged,
+        decode: Callable[[Any], Value] = _unchanged,
+        encode: Callable[[Value], object] = _unchanged,
         cached: bool = False,
-    ) -> Table[_Value]:
+    ) -> Table[Value]:
         """Return the table with this name.
 
         Args:

@@ -1,7 +1,5 @@
 """Decoding of text files, and escaping, measuring and formatting of text for people."""
 
-from __future__ import annotations
-
 import codecs
 import difflib
 import re

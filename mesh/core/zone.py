@@ -6,8 +6,6 @@ zone, so they are not a security boundary. Only earlier releases, and devices wi
 Zone names may use any script. Devices exchange an ASCII form, because earlier versions reject anything else.
 """
 
-from __future__ import annotations
-
 import hashlib
 import unicodedata
 from functools import lru_cache

@@ -4,8 +4,6 @@ An entry's *age* counts back from its author's newest entry in any lane. Heartbe
 runs. For one that is switched off or far away, the time since it was last heard is added.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from functools import cached_property

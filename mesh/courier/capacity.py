@@ -4,8 +4,6 @@ The byte budget (:mod:`mesh.courier.load`) applies only to chunks that the devic
 Amounts are ignored, because a stolen device can invent them. Dropping a chunk from a phone deletes nothing on a device.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from enum import IntEnum

@@ -3,11 +3,9 @@
 Nothing is indexed in advance. Each lookup reads only the range in question, and its result is cached.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from mesh.core.chain import split_batch
 from mesh.core.entry import decode_entry, entry_id
@@ -19,7 +17,7 @@ from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
 from mesh.ports import BatchSource
 from mesh.replication.frontier import Branch, LogState, Segment
 
-Stores: TypeAlias = Callable[[bytes], BatchSource]
+type Stores = Callable[[bytes], BatchSource]
 """Returns the store that has the log with this id."""
 
 ENTRY_HEAD_BYTES: Final = 8

@@ -1,12 +1,10 @@
 """Run the decisions of :mod:`mesh.courier.exchange` against the stores of a running device, without delaying taps."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import closing
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -20,7 +18,6 @@ from mesh.replication.frontier import LogState
 from mesh.shell.devices.host import Host
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 
-_Result = TypeVar("_Result")
 _LOGS_PER_STEP: Final = 32
 _STEP_S: Final = 0.002
 """A plan looks for a tap to wait for after this much work."""
@@ -77,10 +74,10 @@ class ChunkSource:
         log = self._device.node.frontier.logs.get(name.log_id)
         return None if log is None else snapshot_log(log, self._policy)
 
-    async def _read(self, name: ChunkName, work: Callable[[Stores], _Result]) -> _Result:
+    async def _read[Result](self, name: ChunkName, work: Callable[[Stores], Result]) -> Result:
         return await self._device.read_store(name.log_id, lambda store: work(lambda log_id: store))
 
-    async def _in_background(self, work: Callable[[Stores], _Result], limiter: trio.CapacityLimiter) -> _Result:
+    async def _in_background[Result](self, work: Callable[[Stores], Result], limiter: trio.CapacityLimiter) -> Result:
         """Run `work` in a thread. It has its own connections, so that peers and the prover need not wait for it."""
         device, pause_at = self._device, 0.0
 
@@ -88,7 +85,7 @@ class ChunkSource:
             path = device.identity.directory / file
             return closing(BatchStore(path, Durability.PROCESS, vfs=device.surroundings.vfs, read_only=True))
 
-        def run() -> _Result:
+        def run() -> Result:
             with connect(OWN_FILE) as own, connect(REPLICA_FILE) as replica:
                 own.on_damage = replica.on_damage = device.damage.record
 

@@ -14,8 +14,6 @@ Clients are not authenticated. Downloads are encrypted, and uploads are verified
 (:mod:`mesh.courier.parcels`). docs/spec/bundle.md is normative.
 """
 
-from __future__ import annotations
-
 import json
 from abc import ABC, abstractmethod
 from collections.abc import Mapping

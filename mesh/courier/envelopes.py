@@ -7,8 +7,6 @@ unknown key and the phone keeps the data. Format (docs/spec/bundle.md)::
     envelope = [1, zeros(16), zeros(24), bytes of [[[serial, box(80)], ...], parcel]]
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field

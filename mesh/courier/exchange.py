@@ -1,7 +1,5 @@
 """The device's decisions during a phone's visit. No I/O: the HTTP server and the simulator share this code."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -12,14 +12,12 @@ A chunk that the phone already has counts like a new one. The load is therefore 
 than the budget.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.courier.ages import EntryAges
 from mesh.courier.chunk_index import Chunk, ChunkIndex, Stores
@@ -51,7 +49,7 @@ One end of such a link is a gateway, so the oldest unsettled money does not shar
 _SPARE_TIERS: Final = tuple(tier for tier in Tier if tier > Tier.RECENT and tier is not Tier.OLDER_STANDINGS)
 """Most zones have the history of the standing updates, so it is the last guess, made only if no zone is known."""
 
-_Steps: TypeAlias = Iterator[int]
+type _Steps = Iterator[int]
 """Adds one chunk to the load in each step, and yields the bytes that it took."""
 
 

@@ -1,7 +1,5 @@
 """The JSON of `POST /carry`: a phone's inventory, and the device's plan (docs/spec/bundle.md). No I/O."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Phones load it at the edge of a Wi-Fi, and reopen it where there is none. Plain 
 browser's cache keeps the page, and `phone_update.js` replaces it. Its code is one script, which runs only if complete.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import html

@@ -9,8 +9,6 @@ genesis lets a receiver verify every entry against the venue's root certificate.
                  associated data: "tapmesh/parcel/1" || venue_id(32) || name
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

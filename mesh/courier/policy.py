@@ -1,7 +1,5 @@
 """What an application supplies to the courier: keys, priorities and the amount at risk."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Protocol

@@ -12,11 +12,9 @@ A range of a log travels in the first :class:`Tier` that has it. Within a tier, 
   filled forwards, which needs no new branch.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.lineage import log_order
 from mesh.courier.snapshot import LogSnapshot, Snapshot, Tier
@@ -36,7 +34,7 @@ DETACHED_MAX: Final = BRANCHES_PER_LOG_MAX // 2
 _CHECK_DISTANCE_MAX: Final = 32
 """A check takes along at most this many preceding entries of its log. A longer history follows in its own tier."""
 
-Queue: TypeAlias = Iterator[tuple[LogSnapshot, Segment]]
+type Queue = Iterator[tuple[LogSnapshot, Segment]]
 
 
 def queues_by_tier(logs: Snapshot, destination: Destination) -> dict[Tier, list[Queue]]:

@@ -3,8 +3,6 @@
 Like a bundle file, each is a line of JSON followed by parcels.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

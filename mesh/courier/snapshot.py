@@ -1,12 +1,10 @@
 """Copies of the device state that planning a phone's visit needs, so that a plan can run in another thread. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum, auto
 from itertools import pairwise
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.courier.parcels import ChunkName
 from mesh.replication.frontier import LogState, Segment
@@ -83,7 +81,7 @@ class LogSnapshot:
         return self.state.genesis.certificate.serial
 
 
-Snapshot: TypeAlias = Mapping[bytes, LogSnapshot]
+type Snapshot = Mapping[bytes, LogSnapshot]
 """All logs of a device, by id."""
 
 

@@ -5,8 +5,6 @@ names are public, and a summary affects only what is offered to the phone that p
 is therefore no worse than a phone that leaves chunks out.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The dashboard's section on backends."""
 
-from __future__ import annotations
-
 from mesh.dashboard import sections
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.night.backend_status import BackendState, BackendStatus

@@ -1,7 +1,5 @@
 """`tapmesh dashboard`: serve the night report of a device as a live web page."""
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reports on demand: one read serves all viewers, and nothing is read while nobody asks."""
 
-from __future__ import annotations
-
 import gc
 import time
 import traceback

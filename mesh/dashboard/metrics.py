@@ -1,7 +1,5 @@
 """The readiness and metrics of a dashboard."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import trio

@@ -4,8 +4,6 @@ Elements that a viewer can open have an `id`, by which the browser keeps them op
 Overview has its own layout, and shares the public functions.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence

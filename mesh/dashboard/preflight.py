@@ -1,7 +1,5 @@
 """The start-up checks of `tapmesh dashboard`, for `doctor`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.dashboard.cli import dashboard

@@ -1,10 +1,8 @@
 """The sections below the problems: double spends, courier stops, devices, couriers, drawers and more."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence, Sized
 from dataclasses import dataclass
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from mesh.core.text import format_count
 from mesh.dashboard.text import amount, clock, name_list, natural_order, wording_of
@@ -34,7 +32,6 @@ ROWS_MAX: Final = 300
 """The length of any one list. `tapmesh night --json` has no limit."""
 _UNFOLDED_ROWS: Final = 4
 _UNFOLDED_DEVICES_MAX: Final = 12
-_Item = TypeVar("_Item")
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +58,7 @@ def omitted(items: Sized) -> Markup | None:
     return note(f"{len(items) - ROWS_MAX:,} more are not shown.")
 
 
-def _fold(identifier: str, items: Sequence[_Item], show: Callable[[Sequence[_Item]], Content]) -> Content:
+def _fold[Item](identifier: str, items: Sequence[Item], show: Callable[[Sequence[Item]], Content]) -> Content:
     """Show the first items, and the others on request."""
     if len(items) <= _UNFOLDED_ROWS + 1:
         return show(items)
@@ -75,8 +72,8 @@ def _table(headings: Sequence[str], rows: Iterable[Sequence[Content]]) -> Markup
     return tag("table", head, tag("tbody", (tag("tr", (tag("td", cell) for cell in row)) for row in rows)))
 
 
-def _folded_table(
-    identifier: str, headings: Sequence[str], items: Sequence[_Item], row: Callable[[_Item], Sequence[Content]]
+def _folded_table[Item](
+    identifier: str, headings: Sequence[str], items: Sequence[Item], row: Callable[[Item], Sequence[Content]]
 ) -> Content:
     return _fold(identifier, items, lambda some: _table(headings, map(row, some)))
 

@@ -5,8 +5,6 @@ be a name that the server was started with, or an IP address, which defeats DNS 
 does through an SSH tunnel.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass

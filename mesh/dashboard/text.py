@@ -1,7 +1,5 @@
 """Amounts, times and names as the dashboard shows them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 Links between zones are merged into one line per pair. They run in the gap between the columns, as do the uplinks.
 """
 
-from __future__ import annotations
-
 import math
 import unicodedata
 from collections.abc import Iterator, Mapping, Sequence

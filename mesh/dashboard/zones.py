@@ -1,7 +1,5 @@
 """A report's devices, couriers and links, grouped by zone."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field

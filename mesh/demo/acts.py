@@ -3,8 +3,6 @@
 The final figures come from the devices' databases (:mod:`mesh.demo.figures`), not from this script.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random

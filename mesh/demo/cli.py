@@ -1,7 +1,5 @@
 """`tapmesh demo`: taps, a clone caught offline and idempotent settlement, with the real programs."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Awaitable, Callable
@@ -116,7 +114,7 @@ async def _until_stopped(work: Callable[[], Awaitable[None]], *, until_eof: bool
                     nursery.start_soon(_cancel_at_eof, nursery.cancel_scope)
                 received = await anext(signals)
                 nursery.cancel_scope.cancel()
-        except* (DemoFailed, trio.BrokenResourceError):
+        except* DemoFailed, trio.BrokenResourceError:
             if received is None:  # Ctrl-C reaches the programs too, and `work` may notice their exit first.
                 raise
 

@@ -1,7 +1,5 @@
 """What every demo's event has in common: its devices, their directories and ports, and its creation."""
 
-from __future__ import annotations
-
 import math
 import random
 import socket

@@ -1,7 +1,5 @@
 """The clone demo's results, read from the devices' databases after all processes have stopped."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import dataclass
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """The script of `tapmesh demo --fiscal`. Each act waits for its expected events, or raises `DemoFailed`."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The fiscal demo's venue: three registers in France and the company that runs them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 from typing import Final

@@ -1,7 +1,5 @@
 """Run the fiscal demo, then compare the API's journal with the registers' sales."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from decimal import Decimal
 from functools import partial

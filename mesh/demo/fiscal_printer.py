@@ -1,7 +1,5 @@
 """A simulated ESC/POS printer on loopback, for the fiscal demo."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """The acts of `tapmesh demo --keyed` that replace the double spend: the chip's keys stop it before it happens."""
 
-from __future__ import annotations
-
 from mesh.commands.output import EXIT_LOCAL
 from mesh.demo.acts import CloneDemo
 from mesh.demo.event import format_money

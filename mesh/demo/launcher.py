@@ -1,7 +1,5 @@
 """Starts the programs of a demo's event on loopback, and presents emulated wristbands to its readers."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager

@@ -5,8 +5,6 @@ spin. So these timeouts count the time that it had to work in. If a busy thread 
 count as one.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -3,8 +3,6 @@
 Browser storage is per origin, so all zones must share one address. Headless Chromium stands in for a missing phone.
 """
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Run the clone demo: set up the venue, play the acts, then check the resulting databases."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Any

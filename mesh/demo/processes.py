@@ -1,7 +1,5 @@
 """Run tapmesh commands as child processes and script them through standard input and their JSON-lines output."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """TCP relays on loopback, which stand in for the networks that a demo cuts or walks between."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial

@@ -5,8 +5,6 @@
 CLOCK_FILE contains an offset in hours, which is added to the wall clock and the uptime on every reading.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Final

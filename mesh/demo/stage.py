@@ -1,7 +1,5 @@
 """The demo's output: the story alone, the story with each process's log (as lines or live panels), or nothing."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext

@@ -1,7 +1,5 @@
 """`tapmesh demo --watch`: a script that plays the festival's guide again and again."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import dataclass
 from typing import Any, Final

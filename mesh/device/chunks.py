@@ -4,8 +4,6 @@ Only the last signature of a stored batch is known to be valid. A fork can leave
 where signatures may be bad. If a chunk ended on one of those, the receiver would reject it and blame this relay.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import accumulate

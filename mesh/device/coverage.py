@@ -4,8 +4,6 @@ The record is kept in the same tables as the views' state, and is therefore save
 covered range by the id of its last entry, so a checkpoint is valid for any stores that contain those entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final

@@ -8,13 +8,11 @@ per entry. Other transfers are read from the store only when the link is ready, 
 the queue still overflows, the link is closed, and anti-entropy catches up after the reconnect.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.device.chunks import read_chunk, split_chunk
 from mesh.limits import FRAME_BYTES_MAX, OUTBOX_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
@@ -28,7 +26,7 @@ from mesh.replication.priority import transfer_rank
 COALESCE_BYTES: Final = 64 * 1024
 """Chunks are added to a write until it reaches this size."""
 
-LogChunk: TypeAlias = tuple[bytes, Chunk]
+type LogChunk = tuple[bytes, Chunk]
 """A log id and a chunk of that log."""
 
 

@@ -7,11 +7,9 @@ acknowledgements go to a control log of their own, so that revocations and keys 
 Heads advance only after a commit. If signed entries are never committed, their seqs are spent and a new log is opened.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from mesh.core.chain import NONCE_BYTES, EntryBatch, KnownHead, encode_genesis, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
@@ -21,7 +19,7 @@ from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, numbered_nonce, with_pref
 from mesh.ports import EntrySigner
 
 ACKNOWLEDGEMENTS: Final = "acknowledgements"
-LogSlot: TypeAlias = Lane | Literal["acknowledgements"]
+type LogSlot = Lane | Literal["acknowledgements"]
 """Names one of a process's open logs: the ordinary log of a lane, or the acknowledgement log."""
 
 

@@ -1,7 +1,5 @@
 """Writes batches to any :class:`mesh.ports.Store`, within the caller's transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Group commit: the appends that arrive during one disk sync share the next."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from functools import partial

@@ -8,8 +8,6 @@ It needs no secrecy, because grants (:mod:`.grants`) are sealed for the member. 
 node imports the key entries without verifying them.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from contextlib import suppress

@@ -1,14 +1,12 @@
 """Runs a node on trio in a private thread, for an application on asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
-from typing import Any, Generic, TypeVar, TypeVarTuple
+from typing import Any
 
 import outcome
 import trio
@@ -16,16 +14,13 @@ import trio
 from mesh.node.asyncio_waits import asyncio_task_awaits
 from mesh.node.calls import Calls, Job, Lock, MakeCalls
 
-_Result = TypeVar("_Result")
-_Arguments = TypeVarTuple("_Arguments")
-
 
 def _call_soon(loop: asyncio.AbstractEventLoop, function: Callable[[], object]) -> None:
     with suppress(RuntimeError):  # The loop is closed, so nobody is waiting.
         loop.call_soon_threadsafe(function)
 
 
-async def _finish(future: asyncio.Future[_Result]) -> _Result:
+async def _finish[Result](future: asyncio.Future[Result]) -> Result:
     """Wait for `future` even if this task is cancelled, and only then pass the cancellation on."""
     cancellation = None
     while not future.done():
@@ -57,12 +52,12 @@ class _Mailbox:
             self._functions.popleft()()
 
 
-class _TaskJob(Generic[_Result]):
+class _TaskJob[Result]:
     """Runs a trio function in a task of its own."""
 
-    def __init__(self, calls: _AsyncioCalls, function: Callable[[], Awaitable[_Result]]) -> None:
+    def __init__(self, calls: _AsyncioCalls, function: Callable[[], Awaitable[Result]]) -> None:
         self._calls, self._function, self._scope = calls, function, trio.CancelScope()
-        self.results: list[outcome.Outcome[_Result]] = []
+        self.results: list[outcome.Outcome[Result]] = []
 
     def start(self, on_end: Callable[[], None]) -> None:
         self._calls.spawn(partial(self._run, on_end))
@@ -98,7 +93,9 @@ class _AsyncioCalls(Calls):
         except trio.RunFinishedError:
             drain()  # The node is closed, so this only refuses the jobs.
 
-    async def run(self, function: Callable[[*_Arguments], Awaitable[_Result]], *arguments: *_Arguments) -> _Result:
+    async def run[*Arguments, Result](
+        self, function: Callable[[*Arguments], Awaitable[Result]], *arguments: *Arguments
+    ) -> Result:
         await self.run_job(job := _TaskJob(self, partial(function, *arguments)))
         if not job.results:
             raise self._closed_error()
@@ -143,7 +140,7 @@ class _AsyncioCalls(Calls):
         """Asyncio starts tasks in order, and programs rely on that. Trio does not."""
         await self._unstarted.popleft()()
 
-    def run_sync(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result:
+    def run_sync[*Arguments, Result](self, function: Callable[[*Arguments], Result], *arguments: *Arguments) -> Result:
         if trio.lowlevel.in_trio_run():  # A logging handler runs in the node's thread.
             return function(*arguments)
         try:
@@ -185,15 +182,15 @@ class _AsyncioCalls(Calls):
         return asyncio_task_awaits(task, other)
 
 
-class _NodeThread(threading.Thread, Generic[_Result]):
+class _NodeThread[Result](threading.Thread):
     """Keeps a trio context manager open. It is a daemon, so that an abandoned event loop cannot hang the process."""
 
-    def __init__(self, open_node: Callable[[MakeCalls], AbstractAsyncContextManager[_Result]]) -> None:
+    def __init__(self, open_node: Callable[[MakeCalls], AbstractAsyncContextManager[Result]]) -> None:
         super().__init__(name="mesh.node", daemon=True)
         self._open_node, self._loop = open_node, asyncio.get_running_loop()
         self._closing = trio.Event()
         self._token: trio.lowlevel.TrioToken | None = None
-        self.opened: asyncio.Future[_Result | None] = self._loop.create_future()
+        self.opened: asyncio.Future[Result | None] = self._loop.create_future()
         """None if opening failed."""
         self.ended: asyncio.Future[outcome.Outcome[None]] = self._loop.create_future()
 
@@ -223,9 +220,9 @@ class _NodeThread(threading.Thread, Generic[_Result]):
 
 
 @asynccontextmanager
-async def open_in_thread(
-    open_node: Callable[[MakeCalls], AbstractAsyncContextManager[_Result]],
-) -> AsyncIterator[_Result]:
+async def open_in_thread[Result](
+    open_node: Callable[[MakeCalls], AbstractAsyncContextManager[Result]],
+) -> AsyncIterator[Result]:
     """Enter `open_node` in a new trio thread. If the node fails, cancel the block and raise the failure."""
     thread, task = _NodeThread(open_node), asyncio.current_task()
     assert task is not None

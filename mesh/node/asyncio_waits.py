@@ -1,7 +1,5 @@
 """Tells whether an asyncio task is suspended until another one ends, for which asyncio has no public call."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The library's certificate authority. :mod:`mesh.shell.identity.authority` keeps its key and registry."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager

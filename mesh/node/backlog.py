@@ -1,7 +1,5 @@
 """What a feed has yet to read: the log that comes next, and the backlog as of one moment."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from heapq import heappop, heappush
 

@@ -1,15 +1,10 @@
 """Tracks the application's calls to a node, so that its stores are never closed under one."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, Protocol, TypeAlias, TypeVar, TypeVarTuple
+from typing import Any, Protocol
 
 import trio
-
-_Result = TypeVar("_Result")
-_Arguments = TypeVarTuple("_Arguments")
 
 
 class Job(Protocol):
@@ -65,7 +60,9 @@ class Calls:
         return trio.ClosedResourceError(f"the node of {self._name} is closed")
 
     @trio.lowlevel.enable_ki_protection  # Between two checkpoints, Ctrl-C could leave a cancel scope or lock open.
-    async def run(self, function: Callable[[*_Arguments], Awaitable[_Result]], *arguments: *_Arguments) -> _Result:
+    async def run[*Arguments, Result](
+        self, function: Callable[[*Arguments], Awaitable[Result]], *arguments: *Arguments
+    ) -> Result:
         """Run a trio function in the node's thread. Under asyncio, a cancellation can discard its result."""
         with self.track():
             return await function(*arguments)
@@ -74,7 +71,7 @@ class Calls:
         """Wait until a job has ended. Under asyncio, this costs much less than :meth:`run`."""
         await self.run(complete, job)
 
-    def run_sync(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result:
+    def run_sync[*Arguments, Result](self, function: Callable[[*Arguments], Result], *arguments: *Arguments) -> Result:
         """Run a quick query in the node's thread."""
         return function(*arguments)
 
@@ -155,4 +152,4 @@ class Calls:
                 await self._finished.wait()
 
 
-MakeCalls: TypeAlias = Callable[[str], Calls]
+type MakeCalls = Callable[[str], Calls]

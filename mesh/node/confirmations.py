@@ -1,7 +1,5 @@
 """Remembers which of a member's entries its peers have confirmed, so that a restart without peers still knows."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from typing import Final

@@ -3,8 +3,6 @@
 Other forwarders, and this one before it was restored from a backup, may have sent or retracted different entries.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from mesh.node.host import IndexHost

@@ -1,7 +1,5 @@
 """The courier page of a member. No ledger acknowledges entries, so each member's summary shows what has arrived."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Final

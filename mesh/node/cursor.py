@@ -6,8 +6,6 @@
               {serial: revocation number}] || CRC-32
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 from zlib import crc32

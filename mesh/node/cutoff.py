@@ -1,7 +1,5 @@
 """Chooses a revocation's cutoff, and fits any number of logs into one statement (docs/spec/revocation.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from mesh.core.certificate import DeviceCertificate

@@ -1,7 +1,5 @@
 """`Node.sync`: connect to one peer, pass a barrier, flush both disks and disconnect."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """The marker that keeps the library out of the payment system's directories, where it would bypass the money rules."""
 
-from __future__ import annotations
-
 from os import PathLike
 from pathlib import Path
 from typing import Final, Literal

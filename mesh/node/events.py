@@ -1,9 +1,6 @@
 """The events that an application reads from a node."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +101,7 @@ class ExchangeResult:
     found_nothing: bool = field(default=False, compare=False)
 
 
-Event: TypeAlias = Entry | Retraction | Fork | Revocation
+type Event = Entry | Retraction | Fork | Revocation
 
 
 @dataclass(frozen=True, slots=True)

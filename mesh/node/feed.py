@@ -5,14 +5,12 @@ node's thread prepares events, and only taking one moves the cursor. That step i
 thread, which makes reading safe to cancel.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -29,7 +27,7 @@ from mesh.shell.storage.store import BatchStore
 
 _READ_ENTRIES: Final = 512
 _START: Final = Position(-1, NO_PREV)
-_Stored: TypeAlias = tuple[Entry, bytes]
+type _Stored = tuple[Entry, bytes]
 """An entry of any kind, and the id of its predecessor."""
 
 

@@ -3,8 +3,6 @@
 Only a file that was authenticated counts as present, so a damaged one is replaced like a missing one.
 """
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

@@ -3,8 +3,6 @@
 A file is written once, under a name that no other writer uses, so a shared folder needs no locks.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import secrets

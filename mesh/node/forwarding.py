@@ -1,12 +1,10 @@
 """Forwards a node's trusted entries, and their retractions, to a system outside the mesh."""
 
-from __future__ import annotations
-
 import inspect
 import random
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -20,7 +18,7 @@ from mesh.node.feed import Feed, find_lost_logs
 from mesh.node.host import IndexHost
 from mesh.node.outbox import Outbox, load_outbox
 
-Send: TypeAlias = Callable[[list[Entry | Retraction]], Awaitable[object]]
+type Send = Callable[[list[Entry | Retraction]], Awaitable[object]]
 _BATCH_EVENTS_MAX: Final = 10_000
 _RETRY_S: Final = 0.5
 _RETRY_S_MAX: Final = 30.0

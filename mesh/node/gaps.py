@@ -1,7 +1,5 @@
 """Finds the entries that are known to exist, but that a node does not store."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -6,8 +6,6 @@ derives them from its root key, so a restored authority arrives at the same ones
     grant = [subject, sealed keys, signature(64)]      strict CBOR; mesh.core.bundle_key defines the sealed keys
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
@@ -56,5 +54,5 @@ def parse_grant(body: bytes, root: VenueRoot) -> tuple[int, bundle_key.SealedKey
                 return int.from_bytes(subject), bundle_key.decode_sealed_keys(sealed)
             case _:
                 return None
-    except (PeerError, InvalidSignature):
+    except PeerError, InvalidSignature:
         return None

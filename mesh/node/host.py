@@ -1,7 +1,5 @@
 """The host behind a member's node. It runs on trio, whichever event loop the application uses."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The library's application: it records which entries are trusted and which logs have changed, but no bodies."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Collection
 from itertools import takewhile

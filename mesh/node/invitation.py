@@ -3,8 +3,6 @@
 An invitation is a server with a certificate and a secret of its own. Neither is kept, so its code ends with it.
 """
 
-from __future__ import annotations
-
 import hmac
 import secrets
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """A new member's side of joining: with a code, or through a folder. Its private keys never leave its directory."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext, suppress
 from functools import partial
 from os import PathLike

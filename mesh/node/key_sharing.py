@@ -1,7 +1,5 @@
 """How grants (:mod:`.grants`) reach members: in the approval of a new one, and in control logs for the others."""
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

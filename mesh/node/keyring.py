@@ -5,8 +5,6 @@ A chunk's key combines the membership secret with the secret of every revocation
 revocations, which lagging and revoked members must be able to read: its key depends on the root certificate alone.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

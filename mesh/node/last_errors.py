@@ -1,7 +1,5 @@
 """The troubles that a node is working around, for its status and its log."""
 
-from __future__ import annotations
-
 import logging
 import math
 from typing import Final

@@ -1,7 +1,5 @@
 """Keeps a node's maps up to date with its logs, and writes to them. It runs in the node's thread."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import closing

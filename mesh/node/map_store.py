@@ -5,13 +5,11 @@ one is discarded. A backup of a running node can mix pages from different moment
 cursor's row has a checksum of all the others. Every method blocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from copy import copy
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 from zlib import crc32
 
 import apsw
@@ -71,7 +69,7 @@ _CURRENT: Final = f"{_VERSIONS} WHERE is_current AND map = ?"
 _WHOLE_MAP: Final = f"{_VERSIONS} WHERE rowid IN (SELECT rowid FROM write WHERE is_current AND map = ?)"
 """Reads the table in its own order, which is twice as fast as that of the keys."""
 
-Contents: TypeAlias = dict[str, Sequence[Version]]
+type Contents = dict[str, Sequence[Version]]
 """The current versions of keys, with the winner first."""
 
 

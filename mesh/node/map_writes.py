@@ -1,7 +1,5 @@
 """The entries that replicated maps consist of. No I/O. docs/spec/map.md has the format and the merge rule."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence
@@ -90,5 +88,5 @@ def decode_write(entry: Entry) -> Write | None:
                 return Write(name, key, version, [bytes.fromhex(identifier) for identifier in replaces])
             case _:
                 return None
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return None

@@ -1,7 +1,5 @@
 """A replicated map, as the application sees it."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import OrderedDict

@@ -1,13 +1,11 @@
 """A member's open node: appending, reading and links to peers."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from os import PathLike
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING
 
 from mesh.core.kinds import APPLICATION_KINDS
 from mesh.errors import LocalError, PeerError
@@ -28,9 +26,6 @@ if TYPE_CHECKING:
     from mesh.node.documents.collection import DocumentCollection
     from mesh.node.documents.document import Document
     from mesh.node.folder import Folders
-
-_Result = TypeVar("_Result")
-_Arguments = TypeVarTuple("_Arguments")
 
 
 class Node:
@@ -292,12 +287,12 @@ def host_of(node: Node) -> IndexHost:
     return host
 
 
-async def run_and_merge(
-    node: Node, function: Callable[[*_Arguments], Awaitable[_Result]], *arguments: *_Arguments
-) -> _Result:
+async def run_and_merge[*Arguments, Result](
+    node: Node, function: Callable[[*Arguments], Awaitable[Result]], *arguments: *Arguments
+) -> Result:
     """Run a call that changes the trusted entries, so that open maps and documents reflect it when it returns."""
 
-    async def call() -> _Result:
+    async def call() -> Result:
         result = await function(*arguments)
         await node._merger.catch_up()  # noqa: SLF001
         if documents := node._documents:  # noqa: SLF001

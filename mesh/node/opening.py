@@ -1,13 +1,11 @@
 """Opens and closes a member's node, under trio or asyncio."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from os import PathLike
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -26,7 +24,6 @@ from mesh.shell.net.network import Network, NetworkSettings
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
-_Result = TypeVar("_Result")
 ALL_INTERFACES: Final = "0.0.0.0"
 
 
@@ -78,9 +75,9 @@ async def open_node(
         raise
 
 
-def open_from_any_loop(
-    open_on_trio: Callable[[MakeCalls], AbstractAsyncContextManager[_Result]],
-) -> AbstractAsyncContextManager[_Result]:
+def open_from_any_loop[Result](
+    open_on_trio: Callable[[MakeCalls], AbstractAsyncContextManager[Result]],
+) -> AbstractAsyncContextManager[Result]:
     """Adapt a trio context manager to the caller's event loop. Under asyncio, it runs in a private thread."""
     if trio.lowlevel.in_trio_task():
         return open_on_trio(Calls)

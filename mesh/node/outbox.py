@@ -9,15 +9,13 @@ Each log has a row in an SQLite file, so saving costs the same however many logs
 Its checksum is the sum of the rows' CRCs. Earlier releases wrote a plain file: a SHA-256, then the whole `outbox`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from copy import copy
 from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 from zlib import crc32
 
 import apsw
@@ -32,7 +30,7 @@ from mesh.node.last_errors import LOGGER
 from mesh.shell.system.files import sync_directory
 from mesh.shell.system.wal import durability_pragmas
 
-_FindSkipped: TypeAlias = Callable[[Cursor], list[Entry]]
+type _FindSkipped = Callable[[Cursor], list[Entry]]
 """Returns the entries that an earlier release passed without sending them."""
 _VERSION: Final = 1
 _DIGEST_BYTES: Final = 32
@@ -104,7 +102,7 @@ def load_outbox(directory: Path, name: str, find_skipped: _FindSkipped = lambda 
     path = released_path.with_suffix(".db")
     try:
         return _migrate(released_path, path, find_skipped) if released_path.exists() else _load(path)
-    except (apsw.CorruptError, apsw.NotADBError, apsw.SQLError, TypeError, ValueError):  # Damage can change a type.
+    except apsw.CorruptError, apsw.NotADBError, apsw.SQLError, TypeError, ValueError:  # Damage can change a type.
         LOGGER.warning("%s is damaged, so everything is forwarded to %s again", path, name)
         released_path.unlink(missing_ok=True)
         path.unlink(missing_ok=True)

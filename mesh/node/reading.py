@@ -1,7 +1,5 @@
 """The iterators that an application reads from. They run in its event loop."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Iterable

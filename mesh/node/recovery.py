@@ -1,7 +1,5 @@
 """Imports a revoked member's entries from its directory, since it can neither sync nor export them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import trio

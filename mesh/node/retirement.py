@@ -3,8 +3,6 @@
 It has no cutoff: after a restore, not even the member knows all of its logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

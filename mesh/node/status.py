@@ -1,7 +1,5 @@
 """A snapshot of a node's members, peers, errors, gaps and quota."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Waits for a node's peers, and lets them finish their own waits before it closes."""
 
-from __future__ import annotations
-
 import math
 import secrets
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """List the open approvals that the office knows of, and release them as a manager."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path

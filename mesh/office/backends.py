@@ -1,7 +1,5 @@
 """A manager's actions on a backend: retry its deliveries now, or remove it from the overview."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What an event's backups have in common, and the files that date them."""
 
-from __future__ import annotations
-
 import io
 import tarfile
 from pathlib import Path
@@ -33,7 +31,7 @@ def read_backup_time_ms(venue: Path) -> int | None:
     """Return None for a plain copy, or for a backup by an earlier release."""
     try:
         return int((venue / BACKUP_TIME_FILE).read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

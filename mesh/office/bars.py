@@ -1,7 +1,5 @@
 """Define bars, and move registers between them. Each action returns what it did, or raises `LocalError`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace

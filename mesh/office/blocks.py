@@ -1,7 +1,5 @@
 """Block a lost wristband, undo that, and find the registers that know of it (docs/spec/blocks.md)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from mesh.core.kinds import Kind, Lane

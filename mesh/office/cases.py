@@ -1,7 +1,5 @@
 """Record a manager's decisions about wristbands in the office's log."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace

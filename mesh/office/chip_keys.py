@@ -1,7 +1,5 @@
 """The office's wristband keys: derivation from the root key, and distribution to readers and tills."""
 
-from __future__ import annotations
-
 from mesh.core.bundle_key import key_id
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind

@@ -10,8 +10,6 @@ its deposits are those that it names, and those of the current list.
 Deposits are identified by name here, because concurrent lists can give one number to different products.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -4,13 +4,11 @@ Each action first updates the registry from the manager's logs, so that it sees 
 what it found to `on_recovery`.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name, plain_name, same_device_name
@@ -32,7 +30,7 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.lock import StoreInUse
 
-OnRecovery: TypeAlias = Callable[[RegistryRecovery], None]
+type OnRecovery = Callable[[RegistryRecovery], None]
 
 
 class DeviceKind(NamedTuple):

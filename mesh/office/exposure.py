@@ -1,7 +1,5 @@
 """The worst-case loss under a plan's or an event's limits."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, NamedTuple

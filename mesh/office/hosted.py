@@ -8,8 +8,6 @@
     DIR/ledger/moved       that server has stored it
 """
 
-from __future__ import annotations
-
 from enum import StrEnum, auto
 from pathlib import Path
 from typing import Final

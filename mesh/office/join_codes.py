@@ -9,8 +9,6 @@
 A sheet is durable before any of its codes is shown. Only digests are stored, so lost codes must be reissued.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -4,13 +4,11 @@ A connection carries four messages (formats.join): secret, assigned name and rol
 Certificates are issued one at a time through ordinary enrolment. The registry is the only record that a code was used.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -43,7 +41,7 @@ WELCOME_PORT: Final = 7401
 _RESPONSE_S_MAX: Final = 600.0
 """Long enough to send a large event's bootstrap bundle over a poor network."""
 
-ReleaseLedger: TypeAlias = Callable[[Path, str], Awaitable[Path]]
+type ReleaseLedger = Callable[[Path, str], Awaitable[Path]]
 """Ends an event's hosted ledger in favour of the named device, and returns its final backup."""
 
 

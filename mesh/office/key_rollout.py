@@ -4,8 +4,6 @@ A key is first sent, and activated only once every reader and till has confirmed
 do as much as is possible now, and are called again after the office has synced.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass

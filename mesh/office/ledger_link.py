@@ -1,7 +1,5 @@
 """The office's own connection to the ledger, which `gateway.forwarding.office_uplink` implements."""
 
-from __future__ import annotations
-
 import math
 from typing import Final, Protocol
 

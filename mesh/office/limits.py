@@ -1,7 +1,5 @@
 """The offline limits and till caps as settings, and changes to them. :mod:`.formats.offline_limits` applies them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path

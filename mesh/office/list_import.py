@@ -4,15 +4,13 @@ Each action passes what it assumed to `note`, and its preview to `review`, which
 closed meanwhile. With `dry_run`, no file changes.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib.metadata import entry_points
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -68,7 +66,7 @@ _COUNT_AGAIN: Final = (
     "For exact stock, count again while all are in contact."
 )
 
-ListSource: TypeAlias = bytes | Callable[[ListTable], ListTable]
+type ListSource = bytes | Callable[[ListTable], ListTable]
 """A file, or a change to the current list."""
 
 

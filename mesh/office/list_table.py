@@ -1,7 +1,5 @@
 """A published price or staff list as a table that the parsers read back unchanged, for downloads and edits."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

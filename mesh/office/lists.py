@@ -5,8 +5,6 @@ appends that to the manager's control log, from where it replicates. A new price
 manager knows, while deliveries add up. Vouchers need no entry, because registers verify them with a shared key.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Recognise event directories, and remember the one that was used last."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -44,7 +42,7 @@ def nearby_venues() -> list[Path]:
 def last_venue() -> Path | None:
     try:
         path = Path(os.fsdecode(_state_file().read_bytes()))
-    except (OSError, RuntimeError):
+    except OSError, RuntimeError:
         return None
     return path if path.is_absolute() else None
 

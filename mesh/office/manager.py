@@ -1,12 +1,9 @@
 """The office's own device."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import trio
 
@@ -23,18 +20,16 @@ from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.system.garbage_collector import collect_closed_devices
 
-_Result = TypeVar("_Result")
-
 
 def open_manager(venue: Path) -> AbstractAsyncContextManager[Device]:
     """Open the manager device in a venue directory. The office reads and publishes everything through it."""
     return open_device(venue / MANAGER_DIRECTORY)
 
 
-def as_manager(venue: Path, action: Callable[[Device], Awaitable[_Result]]) -> _Result:
+def as_manager[Result](venue: Path, action: Callable[[Device], Awaitable[Result]]) -> Result:
     """Run an action that takes the open manager, as those that the simulators share do. Blocks."""
 
-    async def run() -> _Result:
+    async def run() -> Result:
         async with open_manager(venue) as manager:
             return await action(manager)
 

@@ -3,8 +3,6 @@
 The overlay links it to a few devices per zone, so it then dials the other devices that discovery reported.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence

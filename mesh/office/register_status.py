@@ -1,7 +1,5 @@
 """What the office knows of each register: whether it follows the office's choices, and has the latest ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

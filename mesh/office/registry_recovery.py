@@ -12,8 +12,6 @@ All unused join codes are then voided, because a device may have used one and ne
 can confirm that the directory was only moved (:func:`confirm_moved`), which keeps the codes valid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

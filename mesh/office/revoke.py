@@ -12,8 +12,6 @@ then rotates the bundle key. Rules:
 * A name refers to the active device. If several devices have had it, an explicit cutoff requires a fingerprint.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace

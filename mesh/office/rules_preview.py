@@ -1,7 +1,5 @@
 """What adopting newer accounting rules would move, and whom it would pay a second time. Only version 6 moves money."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from mesh.core.kinds import Operation

@@ -1,7 +1,5 @@
 """Validation of the seller's details for receipts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

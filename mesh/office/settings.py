@@ -1,7 +1,5 @@
 """The venue's settings as an operator types them: those of a new event, and changes to them."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

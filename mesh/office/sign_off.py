@@ -4,8 +4,6 @@ Each decision covers only what the manager's device stores (docs/spec/night.md),
 signs nothing, unless more of the device's entries have arrived.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The switches are fields of the venue configuration. The price list does not chan
 a list in a new format.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """A snapshot of the office, against which a list is checked and previewed before anything is written."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

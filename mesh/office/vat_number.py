@@ -4,8 +4,6 @@ No list of the world's formats is complete, so an unknown number is accepted, an
 French numbers must be valid (:mod:`mesh.payments.formats.siret`).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -5,8 +5,6 @@ publishes the authority's decisions). Certificates are published as DEVICE entri
 other devices' wristband signatures. Publishing follows the registry, so the next command completes an interrupted one.
 """
 
-from __future__ import annotations
-
 import secrets
 import shutil
 from collections.abc import Callable, Collection, Sequence

@@ -1,7 +1,5 @@
 """The office's saved batches of vouchers, so that a sheet can be printed again without creating more."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -30,7 +28,7 @@ def load_batch(venue: Path, batch_id: int) -> SavedBatch | None:
     """Return None if the batch's file is missing or damaged."""
     try:
         return SavedBatch(**json.loads((venue / VOUCHERS_DIRECTORY / f"{batch_id}.json").read_bytes()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None
 
 

@@ -4,8 +4,6 @@ A wristband keeps its id through a reset, so this event would take the blank chi
 show money that the logs do not. A used wristband is therefore reset only when the event is over and nothing is owed.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES

@@ -13,8 +13,6 @@ office's pages show its other wording, and a button for each remedy (`gateway.of
 f-strings and `+` lose the remedies, so combine messages with :func:`advise` or the functions of :mod:`mesh.messages`.
 """
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import dataclass
 from typing import ClassVar

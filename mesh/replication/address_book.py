@@ -11,20 +11,15 @@ It merges three sources into the overlay's candidates (docs/spec/addresses.md):
 A device that does not answer is not forgotten, because it may be switched on again tomorrow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from itertools import filterfalse, zip_longest
-from typing import TypeAlias, TypeVar
 
 from mesh import limits
 from mesh.core.zone import plain_zone
 from mesh.replication.contacts import Address, Contact
 from mesh.replication.messages import Contacts
 from mesh.replication.overlay_events import CandidateFound, CandidateLost
-
-_Item = TypeVar("_Item")
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +42,7 @@ class Share:
     message: Contacts
 
 
-Effect: TypeAlias = CandidateFound | CandidateLost | Share
+type Effect = CandidateFound | CandidateLost | Share
 
 
 @dataclass(slots=True)
@@ -252,12 +247,12 @@ def _is_loopback(host: str) -> bool:
     return host.startswith("127.") or host == "::1"
 
 
-def _insert(cache: dict[str, _Item], key: str, item: _Item, size_max: int) -> dict[str, _Item]:
+def _insert[Item](cache: dict[str, Item], key: str, item: Item, size_max: int) -> dict[str, Item]:
     """Make `item` the newest of a least-recently-used cache, and return what that evicts."""
     cache.pop(key, None)
     cache[key] = item
     return {oldest: cache.pop(oldest) for oldest in list(cache)[:-size_max]}
 
 
-def _interleave(sequences: Iterable[Iterable[_Item]]) -> Iterator[_Item]:
+def _interleave[Item](sequences: Iterable[Iterable[Item]]) -> Iterator[Item]:
     return (item for row in zip_longest(*sequences) for item in row if item is not None)

@@ -4,8 +4,6 @@ Replicas may store different parts of what a device wrote beyond its quota. That
 that the main digests still converge, and refusals are remembered, so that the surplus is not fetched again.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 
 from mesh.core.chain import EntryBatch, Genesis

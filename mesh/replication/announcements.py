@@ -5,8 +5,6 @@ not subscribe to it here has another tree parent. It only gets a *reminder* afte
 advertised the head by then. Reminders repair a broken tree in about a second.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping
 from collections.abc import Set as AbstractSet

@@ -16,8 +16,6 @@ few small messages.
 :mod:`.digest_exchange` decides when a comparison starts.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

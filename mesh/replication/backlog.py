@@ -8,8 +8,6 @@
   whenever it has delivered another `CREDIBLE_ENTRIES` of backlog. Reconnecting or advertising more earns nothing.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Container
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ reply retraces the path. Each node passes a barrier with the sender of either be
 travelled ahead of them. Both are a `Want` for a reserved log id, which an earlier release does not relay.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Callable

@@ -8,8 +8,6 @@ from the author, and a nearer peer replaces the parent. Hop counts are not trust
 another peer gets a distance penalty, which it works off by delivering further entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Why a link closed. A `Bye` carries the cause as text, which released peers compare, so that text never changes."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from enum import Enum

@@ -1,16 +1,14 @@
 """Contacts: where a device listens, as peers exchange and save it (docs/spec/wire.md). They are unsigned hints."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.codec import Value
 from mesh.errors import PeerError
 from mesh.limits import CONTACT_ADDRESSES_MAX, ZONE_CHARS_MAX
 
-Address: TypeAlias = tuple[str, int]
+type Address = tuple[str, int]
 """Host and port."""
 _NODE_BYTES: Final = 8
 

@@ -5,10 +5,8 @@ read at once, and any other message is handled at once. So whatever travels in c
 and online checks, never waits for a group. Messages are handled in their order of arrival, across all links.
 """
 
-from __future__ import annotations
-
 import math
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.kinds import Lane
 from mesh.replication.frontier import Frontier
@@ -23,7 +21,7 @@ BUSY_BATCHES_PER_S: Final = 40
 """At a lower rate, most groups would have a single batch."""
 LOAD_WINDOW_S: Final = 1.0
 
-LinkMessage: TypeAlias = tuple[int, Message]
+type LinkMessage = tuple[int, Message]
 """A link id and a message that arrived on it."""
 
 

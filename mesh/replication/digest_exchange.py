@@ -10,8 +10,6 @@ continuous writes two digests rarely match, so the intervals back off exponentia
 Only one end of a link, the *leader*, starts comparisons. Both ends learn from them.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -10,12 +10,9 @@ after a restart it treats its entries as unreplicated until peers acknowledge th
 * Replicas on revoked devices are not counted, and neither is the untrusted part of a log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.revocation import Revocations
@@ -25,7 +22,7 @@ from mesh.replication.frontier import Frontier
 from mesh.replication.ingest import OWN_BRANCH
 from mesh.replication.messages import DurableAck, encode_message
 
-Heights: TypeAlias = "tuple[tuple[bytes, int], ...]"
+type Heights = tuple[tuple[bytes, int], ...]
 """Pairs of (log id, seq), each meaning the whole log from its genesis to that seq."""
 
 

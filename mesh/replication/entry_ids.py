@@ -3,8 +3,6 @@
 Only a revocation needs them, so they are filed in pages of a table, and assembled into chains on demand.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -3,11 +3,8 @@
 A `link` is the id of a connection to an authenticated peer, assigned by the caller. A `run` is a batch of entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
@@ -125,7 +122,7 @@ class ZoneChanged:
     zone: str
 
 
-Event: TypeAlias = (
+type Event = (
     LinkUp
     | Received
     | LinkSlow
@@ -315,7 +312,7 @@ class Note:
     """The lane that is over its quota, if that is the subject."""
 
 
-Effect: TypeAlias = (
+type Effect = (
     Send
     | Close
     | Serve

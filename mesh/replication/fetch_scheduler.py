@@ -8,8 +8,6 @@ A link's window is limited in requests, which bounds the peer's response queue, 
 together still follow the advertised order.
 """
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 from collections.abc import Callable, Iterator

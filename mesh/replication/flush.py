@@ -3,8 +3,6 @@
 It is a `Want` for a reserved log id, so an earlier release answers it with a `Missing` for the same target.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, NO_PREV, Position

@@ -10,8 +10,6 @@ Logs that have a fork proof, or whose author is revoked or over quota, are *quar
 and are compared less often, so that a misbehaving author cannot keep the main digests from converging.
 """
 
-from __future__ import annotations
-
 import hashlib
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ would take the gap for a loss. It is released when the gap is filled, or when no
 in progress, and a :mod:`.survey` shows that no peer offers an older log. Control logs are never held back.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections.abc import Iterator

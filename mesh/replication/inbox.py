@@ -4,8 +4,6 @@ Work is counted in entries. Messages are handled in their order of arrival, acro
 if the peer had sent several shorter ones, so every step leaves the frontier, the store and the views in agreement.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Iterator, Sequence

@@ -10,13 +10,11 @@ Most entry ids are only on disk, so classifying a batch may have to wait for a :
 another log, and the peer that relays it is not blamed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis, first_bad_signature, parse_genesis, validate_batch, verify_tip
@@ -97,7 +95,7 @@ class _PendingSample:
     log_id: bytes
 
 
-_PendingRead: TypeAlias = _PendingPlacement | _PendingAttachment | _PendingProof | _PendingSample
+type _PendingRead = _PendingPlacement | _PendingAttachment | _PendingProof | _PendingSample
 
 
 class Ingester:

@@ -10,8 +10,6 @@ Each end decides alone whether an authenticated connection becomes a link. The r
 Neither a ban nor the overlay's capacity applies to a revoked peer, so that the node can tell it of its revocation.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Container
 from dataclasses import dataclass

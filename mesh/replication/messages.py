@@ -3,12 +3,10 @@
 A frame is a 4-byte big-endian length and that many bytes of strict CBOR: an array whose first item is the type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh import limits
 from mesh.core.codec import Value, decode_array, encode
@@ -190,7 +188,7 @@ class Clock:
     unix_ms: int
 
 
-Message: TypeAlias = (
+type Message = (
     Hello
     | Buckets
     | BucketLogs

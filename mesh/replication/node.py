@@ -27,8 +27,6 @@ e. Announce new heads, once (b) and (c) have settled which peers need which.
 f. Advance anti-entropy. It is only the fallback, so its frames queue behind the requests and announcements.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from collections.abc import Set as AbstractSet

@@ -20,12 +20,10 @@ failure of a third of its nodes. The rules, in order (docs/spec/overlay.md):
 Discovery is unauthenticated and only a hint, so it never closes a link (docs/adr/0049-discovery-and-links.md).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final
 
 from mesh.core.zone import plain_zone
 from mesh.limits import DIALS_MAX, DISCOVERED_NAMES_MAX, LINKS_MAX, REFUSED_PEER_S
@@ -68,8 +66,6 @@ STABLE_LINK_S: Final = 10.0
 
 TURN_WAIT_S: Final = 20.0
 """A full gateway is not dialled again for one to two times this long."""
-
-_Choice = TypeVar("_Choice")
 
 
 @dataclass(slots=True)
@@ -434,5 +430,5 @@ class Overlay:
             self._zone_backoffs.clear()  # Bound memory against forged zone names. At worst a dial happens early.
         return self._zone_backoffs.setdefault(zone, ZoneBackoff())
 
-    def _choose(self, options: list[_Choice]) -> _Choice:
+    def _choose[Choice](self, options: list[Choice]) -> Choice:
         return options[min(int(self.jitter(0, len(options))), len(options) - 1)]

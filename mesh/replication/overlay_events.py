@@ -4,10 +4,7 @@ A `link` is a connection id assigned by the caller. A `node` is a device's netwo
 key. A `candidate` is a discovered node name or a static address.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from mesh.replication.close_reasons import Cause
 
@@ -80,7 +77,7 @@ class Tick:
     """The overlay's deadline has passed."""
 
 
-Event: TypeAlias = CandidateFound | CandidateLost | LinkOpened | LinkReady | LinkInSync | LinkClosed | DialFailed | Tick
+type Event = CandidateFound | CandidateLost | LinkOpened | LinkReady | LinkInSync | LinkClosed | DialFailed | Tick
 
 # -- Effects -------------------------------------------------------------------------------------------------------
 
@@ -100,4 +97,4 @@ class Drop:
     cause: Cause
 
 
-Effect: TypeAlias = Dial | Drop
+type Effect = Dial | Drop

@@ -8,8 +8,6 @@ A few random links are enough only while the devices of a zone can all reach eac
   had time to connect.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 from typing import Final

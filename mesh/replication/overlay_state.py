@@ -1,11 +1,9 @@
 """The overlay's records of candidates, links and zones, with jittered exponential backoff. Times are in seconds."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 SPREAD_S: Final = 0.2
 """Jitter window for dials, so that devices do not all react to a discovery at the same moment."""
@@ -14,7 +12,7 @@ RETRY_S_MAX: Final = 60.0
 RETRY_LACKING_S_MAX: Final = 10.0
 """The lower backoff cap for static peers and for zones with too few links."""
 ZONE_PAUSE_S_MAX: Final = 2.0
-Jitter: TypeAlias = Callable[[float, float], float]
+type Jitter = Callable[[float, float], float]
 """A function like `random.uniform`."""
 
 

@@ -6,8 +6,6 @@ entries arrived lately. What "lately" means depends on the other zone: minutes w
 once they stop. So a failed delegate is replaced soon, and each part of a split zone elects its own.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Iterator, Mapping

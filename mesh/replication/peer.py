@@ -1,7 +1,5 @@
 """Per-link state that the components of a node share."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 

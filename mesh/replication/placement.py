@@ -1,11 +1,8 @@
 """Classifies an incoming batch against the stored branches of its log. :mod:`.ingest` applies the result."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import TypeAlias
 
 from mesh.core.chain import EntryBatch
 from mesh.core.entry import Position
@@ -54,7 +51,7 @@ class Unconnected:
     """The batch's predecessor is not stored."""
 
 
-Placement: TypeAlias = Extends | Duplicate | Forks | Unconnected
+type Placement = Extends | Duplicate | Forks | Unconnected
 
 
 def split_at_detached(log: LogState, batch: EntryBatch) -> list[EntryBatch]:

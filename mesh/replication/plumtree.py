@@ -8,8 +8,6 @@
 :mod:`.broadcast_tree` chooses the parents. Forked logs and detached segments are not relayed by eager push.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from typing import Final

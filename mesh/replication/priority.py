@@ -11,8 +11,6 @@ Summaries do not name a log's lane, so the sender decides the order and the rece
 carry a few entries that have just been written, overtake the backlogs of classes 2 and 3.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from enum import IntEnum

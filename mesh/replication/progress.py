@@ -6,8 +6,6 @@ its advertised heads and batches add to that. It may have more, so the reported 
 Telemetry does not count as a difference between peers, because heartbeats would never let an idle link rest in step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field

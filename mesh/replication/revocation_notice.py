@@ -3,8 +3,6 @@
 Peers refuse a revoked device, so no log tells it. A revoked gateway may in turn be its site's only source of logs.
 """
 
-from __future__ import annotations
-
 from mesh.core.certificate import VenueRoot
 from mesh.core.revocation import Revocations, RevocationStatement, parse_revocation
 from mesh.errors import PeerError

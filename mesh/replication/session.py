@@ -9,8 +9,6 @@
 No state survives the connection. :mod:`.node` interprets the messages.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import Final
 

@@ -4,8 +4,6 @@ TLS delivers nothing until a record is complete, and TCP nothing behind a lost s
 longer than the idle timeout although segments keep arriving, so those segments count as a sign of life.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Final, NamedTuple

@@ -11,8 +11,6 @@ Buckets omit quarantined logs, although a revoked author's may have trusted entr
 carries the quarantine digest. Where it differs, both ends summarise these logs. Earlier releases ignore it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 

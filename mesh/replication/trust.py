@@ -11,8 +11,6 @@ The result does not depend on the order or repetition of the inputs. In the publ
 "contested" means untrusted after a fork or a bad signature, and "cut" means cutoff.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Everything in a node that waits for entries: sync barriers and the hold-back queue. Both rely on surveys."""
 
-from __future__ import annotations
-
 import math
 
 from mesh.replication.barrier import REPLY, REQUEST, BarrierRelay

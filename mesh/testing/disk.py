@@ -25,12 +25,10 @@ journal or WAL opened for creation also syncs the directory and ignores errors f
 checkpoint errors that SQLite would suppress reach the program, because APSW propagates every VFS exception.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 import threading
-from collections.abc import Iterator
+from collections.abc import Buffer, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import Enum
@@ -297,7 +295,7 @@ class _File(apsw.VFSFile):
     def xRead(self, amount: int, offset: int) -> bytes:  # noqa: N802
         return self._disk.read(self._inode, amount, offset)
 
-    def xWrite(self, data: bytes, offset: int) -> None:  # noqa: N802
+    def xWrite(self, data: Buffer, offset: int) -> None:  # noqa: N802
         self._disk.write(self._inode, bytes(data), offset)
 
     def xTruncate(self, newsize: int) -> None:  # noqa: N802

@@ -4,13 +4,11 @@ Writes, truncations, creations and deletions start out *pending*: visible to pro
 contents (:meth:`Inode.sync`) and directory entries (:meth:`Medium.sync_directory`) are synced separately.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 SECTOR_BYTES: Final = 512
 FLASH_SECTOR_BYTES: Final = 4096
@@ -18,7 +16,7 @@ PERSISTED_SHARE: Final = 0.4
 GARBAGE_SHARE: Final = 0.2
 """Probabilities that a flash sector being written ends up with the new data, or garbage. Otherwise it is unchanged."""
 
-Image: TypeAlias = Mapping[str, bytes]
+type Image = Mapping[str, bytes]
 """File contents by path."""
 
 
@@ -50,7 +48,7 @@ class FileResize:
     size: int
 
 
-FileChange: TypeAlias = FileWrite | FileResize
+type FileChange = FileWrite | FileResize
 
 
 @dataclass(slots=True)

@@ -4,8 +4,6 @@ A run injects faults while guests buy (the safety phase), heals the faults and w
 liveness phase), and then checks the invariants.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final

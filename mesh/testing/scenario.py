@@ -23,8 +23,6 @@ Dataclass fields are the TOML keys; only `name` and `zones` are required. A pair
 from. docs/design/simulator.md describes every key, fault, action and adversary.
 """
 
-from __future__ import annotations
-
 import random
 import tomllib
 from collections.abc import Mapping
@@ -32,7 +30,7 @@ from dataclasses import MISSING, dataclass, field, fields, is_dataclass, replace
 from enum import Enum
 from pathlib import Path
 from types import UnionType
-from typing import Any, Final, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 
 from mesh.core.text import decode_text, suggest_name
 from mesh.errors import LocalError
@@ -66,8 +64,6 @@ PROBABILITY_FIELDS: Final = (
 """Fields of :class:`PeopleConfig` that must lie between 0 and 1."""
 ZONE_NAME_CHARS_MAX: Final = 16
 """Zone names are short because device names and courier locations include them."""
-
-_T = TypeVar("_T")
 
 
 class BadScenario(LocalError):
@@ -518,7 +514,7 @@ def _check_kinds(label: str, counts: Mapping[str, int], known: list[str]) -> Non
             raise BadScenario(f"{label} {name!r} must be a whole number from 0 to 10000, not {count!r}")
 
 
-def _parse_table(kind: type[_T], table: Mapping[str, object], path: str) -> _T:
+def _parse_table[T](kind: type[T], table: Mapping[str, object], path: str) -> T:
     """Build a dataclass from a TOML table, rejecting unknown keys and wrong types."""
     assert is_dataclass(kind)
     hints = get_type_hints(kind)

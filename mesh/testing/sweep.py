@@ -3,8 +3,6 @@
 An exception in one run is reported with its seed, like a violation, and does not stop the other seeds.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import re
 import shlex

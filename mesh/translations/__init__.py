@@ -4,8 +4,6 @@ A catalogue maps message ids to translated templates. Babel is imported only whe
 start-up fast.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import cache

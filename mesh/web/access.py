@@ -3,8 +3,6 @@
 A page receives its token in the URL fragment, which browsers send neither to servers nor in referrers.
 """
 
-from __future__ import annotations
-
 import secrets
 from hmac import compare_digest
 from pathlib import Path

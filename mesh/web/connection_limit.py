@@ -6,8 +6,6 @@
 * A client has stalled if it falls `_GRACE_S` behind `_BYTES_PER_S_MIN`. The server's own time does not count.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager

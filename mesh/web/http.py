@@ -4,8 +4,6 @@ An oversized body is rejected by its Content-Length before it is read, or else a
 measure inactivity and not total duration, because a large body can take minutes over a slow link.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
@@ -329,5 +327,5 @@ def parse_json(body: bytes) -> object:
     """Return the value in an untrusted body, or None if it is not JSON."""
     try:
         return json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None

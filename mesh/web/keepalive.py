@@ -3,11 +3,9 @@
 Unlike TCP keepalives, they pass through proxies and load balancers. Only clients that ask for them get them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 import h11
 import trio
@@ -16,7 +14,6 @@ from mesh.limits import HTTP_SILENCE_S_MAX, KEEPALIVE_S
 
 KEEPALIVE_PREFERENCE: Final = "processing"
 """The value of the headers Prefer and Preference-Applied (RFC 7240)."""
-_Result = TypeVar("_Result")
 
 
 def wants_keepalives(head: h11.Request) -> bool:
@@ -35,9 +32,9 @@ async def send_keepalives(stream: trio.abc.SendStream) -> None:
                 await stream.send_all(b"HTTP/1.1 102 Processing\r\n\r\n")
 
 
-async def run_with_background(
-    work: Callable[[], Awaitable[_Result]], background: Callable[[], Awaitable[None]]
-) -> _Result:
+async def run_with_background[Result](
+    work: Callable[[], Awaitable[Result]], background: Callable[[], Awaitable[None]]
+) -> Result:
     """Run `background` until `work` ends. An error of `work` is raised without an exception group."""
     async with trio.open_nursery() as nursery:
         nursery.start_soon(background)

@@ -1,11 +1,8 @@
 """HTML and SVG built from functions. Every string is escaped, so user text cannot become markup."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from html import escape
-from typing import TypeAlias
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,7 +14,7 @@ class Markup:
         return self.source
 
 
-Content: TypeAlias = "Markup | str | None | Iterable[Content]"
+type Content = Markup | str | None | Iterable[Content]
 
 
 def tag(selector: str, /, *content: Content, **attributes: str | float | None) -> Markup:

@@ -1,7 +1,5 @@
 """The HTTP server of the metrics port: `/healthz`, `/readyz` and `/metrics` (docs/administration/monitoring.md)."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

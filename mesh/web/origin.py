@@ -1,7 +1,5 @@
 """Checks that keep other sites away from a page."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.web.http import Request

@@ -3,8 +3,6 @@
 Pages must work offline, so every file ships in the package and the content security policy forbids other origins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from http import HTTPStatus
 from importlib.resources import files

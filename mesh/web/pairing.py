@@ -1,18 +1,13 @@
 """Pairing a browser: it exchanges the one-time secret of a QR code for a key, of which only a digest is stored."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from mesh.limits import SCREEN_INVITED_S_MAX
 from mesh.web.access import is_same_token
 
-T = TypeVar("T")
 
-
-class Invitation(Generic[T]):
+class Invitation[T]:
     """A secret that works once, and for five minutes. `subject` is what it was issued for."""
 
     def __init__(self, secret: str, subject: T, clock: Callable[[], float]) -> None:

@@ -1,7 +1,5 @@
 """QR codes for pages and terminals."""
 
-from __future__ import annotations
-
 import io
 from typing import Literal
 

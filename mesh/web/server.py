@@ -1,7 +1,5 @@
 """Connection handling shared by the HTTP servers: error isolation, a connection limit and a body size limit."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import nullcontext
 

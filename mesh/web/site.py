@@ -1,7 +1,5 @@
 """The listening address of pages on the venue's network: a register's tablets, the dashboard and the shared office."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Server-rendered HTML with Jinja2. Importing this module is slow, so keep it off the path of a reader's start-up."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from jinja2 import Environment, PackageLoader, StrictUndefined

@@ -1,7 +1,5 @@
 """Certificates for pages on the venue's network. They are usually self-signed, as its machines have no public name."""
 
-from __future__ import annotations
-
 import ipaddress
 import ssl
 from datetime import UTC, datetime, timedelta

@@ -17,8 +17,6 @@ to echo the request's fields.
 Requests omit `BF` (partial approval), which newer Ingenico software is reported to mishandle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum

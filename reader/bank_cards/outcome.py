@@ -13,19 +13,17 @@ later message then decides. All those signs are optional, though, so such a 10 m
 an interim message is therefore UNKNOWN. So is any message that follows one that is not interim.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.messages import _, join
 from mesh.payments.formats.currency import Currency
 from reader.bank_cards.caisse_ap import PaymentStatus, Tag
 
-_Fields: TypeAlias = Mapping[str, str]
+type _Fields = Mapping[str, str]
 
 _CARD_CHARS_MAX: Final = 19
 _CARD_DIGITS_KEPT: Final = 4

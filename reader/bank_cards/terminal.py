@@ -8,11 +8,9 @@ The protocol has no idempotency key, so requests are sent at most once and a car
 3. UNKNOWN is never retried automatically. Staff resolve it from the terminal's display or printed slip.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -31,7 +29,7 @@ _DECIMALS: Final = 2
 _STALL_S: Final = 5.0
 """Silence in the middle of a response, after which it is reported as unclear."""
 
-OnUnclear: TypeAlias = Callable[[], Awaitable[None]]
+type OnUnclear = Callable[[], Awaitable[None]]
 
 
 class CardTerminal:
@@ -65,7 +63,7 @@ class CardTerminal:
                 stream = await trio.open_tcp_stream(self._address.host, self._address.port)
         except LocalError as error:
             return declined(str(error))
-        except (OSError, ValueError, trio.TooSlowError):  # ValueError: invalid host name.
+        except OSError, ValueError, trio.TooSlowError:  # ValueError: invalid host name.
             return declined(
                 _("the card terminal at {address} is not responding: check its power and network").format(
                     address=self._address

@@ -1,7 +1,5 @@
 """Background task that runs bank card payments for the checkout."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

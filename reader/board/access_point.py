@@ -1,7 +1,5 @@
 """The couriers' access point: hostapd and dnsmasq, configured from the files in deploy/access-point."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

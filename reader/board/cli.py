@@ -1,10 +1,8 @@
 """`tapmesh board`: the command line."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
@@ -23,7 +21,6 @@ from reader.board.wifi import WifiRequest
 from reader.cli_options import CardTerminalType
 from reader.register.printer import Printer
 
-_Command = TypeVar("_Command", bound=Callable[..., Any])
 _NONE: Final = "none"
 _AUTO: Final = "auto"
 _OFFICE: Final = "office"
@@ -54,7 +51,7 @@ def _check_setting(context: click.Context, option: click.Parameter, value: str |
     return value
 
 
-def _setting(flag: str, metavar: str, text: str) -> Callable[[_Command], _Command]:
+def _setting[Command: Callable[..., Any]](flag: str, metavar: str, text: str) -> Callable[[Command], Command]:
     return click.option(flag, metavar=metavar, callback=_check_setting, help=text)
 
 

@@ -1,7 +1,5 @@
 """A board's clock: the service that sets it, and the office's time and time zone (docs/administration/network.md)."""
 
-from __future__ import annotations
-
 import json
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The device on a board: finding it, enrolling it, and its settings files."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

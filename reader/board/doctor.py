@@ -1,7 +1,5 @@
 """The checks of `tapmesh doctor` for a board's links: NetworkManager's settings, and the radios."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Container, Iterator, Mapping
 from configparser import ConfigParser

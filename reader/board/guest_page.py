@@ -3,8 +3,6 @@
 The page has a user of its own, who may read the ledger's file but none of the device's keys.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

@@ -1,7 +1,5 @@
 """The kiosk, which shows the register on the board's screen (packaging/systemd/tapmesh-kiosk@.service)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from reader.board.machine import BoardError, Machine

@@ -4,8 +4,6 @@ By default, it gives a link up after four attempts at DHCP, and removes even its
 laptop is somebody's own computer, so it gets only the setting that syncing needs, and only until its event ends.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from enum import Enum

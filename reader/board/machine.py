@@ -1,7 +1,5 @@
 """The machine that is being set up: its files, its systemd and its service user."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -4,8 +4,6 @@ wpa_supplicant joins it, and the kernel forwards between its members. Devices se
 addresses.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """NetworkManager's saved connections, read with nmcli."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

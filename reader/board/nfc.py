@@ -6,8 +6,6 @@ requests, and ever less often while they fail. The requests have no line feed, a
 A PC/SC slot of an unknown model comes last, because it may be built into a laptop and see no chips.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import time

@@ -1,7 +1,5 @@
 """nginx on the ledger's machine. One site provides HTTPS for both the guest page and the phone uplink."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -3,8 +3,6 @@
 The facts are from "Configure UARTs" in the Raspberry Pi documentation.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

@@ -3,18 +3,16 @@
 A board's settings are in a generated file, which the owner's files override. Those are therefore never edited.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.kinds import SELLING, Role
 from mesh.payments.formats.programs import program_for
 
-Settings: TypeAlias = Mapping[str, "str | bool | list[str]"]
-Changes: TypeAlias = Mapping[str, "str | None"]
+type Settings = Mapping[str, str | bool | list[str]]
+type Changes = Mapping[str, str | None]
 """New values of settings. None removes a setting."""
 
 HARDWARE_KEYS: Final = ("device", "screen", "tablets", "card_terminal", "printer", "phones", "texts")

@@ -1,7 +1,5 @@
 """Keeps a board's network profiles and its journal through a power cut, which Raspberry Pi OS does not by itself."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from reader.board.machine import Machine

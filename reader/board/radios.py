@@ -4,8 +4,6 @@ The kernel numbers radios in the order in which they appear, so wlan0 and wlan1 
 is therefore renamed, and udev recognises it by its permanent address.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Collection, Iterable

@@ -3,8 +3,6 @@
 The installer runs it after an upgrade. It needs no network, and restarts no device's program.
 """
 
-from __future__ import annotations
-
 from reader.board import access_point, clock, links, power_cuts
 from reader.board.device import BOARD_SETTINGS, find_device
 from reader.board.machine import Machine

@@ -4,8 +4,6 @@ The device is examined while it runs, so that a refusal does not interrupt selli
 because a sale can come in between. Moving its directory is the last step, so an interrupted command can be repeated.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

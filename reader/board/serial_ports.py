@@ -1,7 +1,5 @@
 """List the serial ports that may have a PN532, without opening any."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Every step finds out what is left to do, so the command can be repeated after an interruption or with another option.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import time

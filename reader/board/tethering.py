@@ -8,8 +8,6 @@ some Ethernet adapters have a phone's driver, and must keep a connection that th
 order: bound connections at the default priority 0, tethering at -1, and unbound connections at -2.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

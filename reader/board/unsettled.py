@@ -1,7 +1,5 @@
 """Find the money records that would be stranded if a device were retired. Read-only; the device may be running."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The Wi-Fi options of `tapmesh board setup`: the couriers' access point and the mesh share a board's radios."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

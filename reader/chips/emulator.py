@@ -5,8 +5,6 @@
 unless the chip writes it atomically.
 """
 
-from __future__ import annotations
-
 import math
 import secrets
 import time

@@ -1,7 +1,5 @@
 """What an emulated chip stores besides its main memory: keys, failure counters, file settings and the other files."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

@@ -5,8 +5,6 @@ memory size identifies the chip type. A chip whose keys, counters or file settin
 version 2 and a sixth field (:mod:`.hidden_state`). Real chips have no history; it exists to simulate rollback attacks.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 from dataclasses import dataclass, replace

@@ -14,8 +14,6 @@ The slots are in one of two places. The tapmesh application has a proprietary AI
 Antennas use the subclass in :mod:`.ntag424`, which checks access rights and adds keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -6,8 +6,6 @@ exchange through nfcpy; later ones with the same timeout call the chipset direct
 :class:`Pn532Channel` also skips the first exchange's setup, and the commands that nfcpy adds to a poll.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Iterator
 from contextlib import contextmanager

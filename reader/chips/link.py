@@ -1,7 +1,5 @@
 """The boundary between antennas and chip drivers: an antenna supplies a :class:`ChipLink`, and a driver uses it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, Protocol

@@ -11,14 +11,12 @@ either side. These classes bind both to 127.0.0.1. They also differ from nfcpy a
 * A timeout is reported only once the emulator has caught up or exited. Unlike a real chip, it can be descheduled.
 """
 
-from __future__ import annotations
-
 import math
 import select
 import socket
 import time
 from contextlib import suppress
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import nfc.clf
 import nfc.clf.udp
@@ -36,7 +34,7 @@ FRAME_BYTES_MAX: Final = 1024
 SENS_REQ: Final = b"\x26"
 WUPA_REQ: Final = b"\x52"
 
-_Frame: TypeAlias = "tuple[str, bytearray, tuple[str, int]]"
+type _Frame = tuple[str, bytearray, tuple[str, int]]
 
 
 class LoopbackReader(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ships no types
@@ -52,7 +50,7 @@ class LoopbackReader(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ships n
         self._wait_s_max = POLL_S
         try:
             return super().sense_tta(target)
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             return None  # The response is not an nfcpy frame.
         finally:
             self._wait_s_max = math.inf

@@ -19,8 +19,6 @@ AUTHLIM stays 0, because an attempt limit would let anyone lock a stranger's wri
 trying half of the 2**32 passwords takes about three months of continuous contact.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final

@@ -8,8 +8,6 @@ Personalisation, rotation and reset are sequences of atomic commands whose progr
 versions and file settings. Any device therefore resumes them after a tear, and knows which key applies.
 """
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 from collections.abc import Callable, Sequence

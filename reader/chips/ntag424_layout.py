@@ -3,8 +3,6 @@
 Shared by the driver, the emulator and the timing model, and cheap to import. See docs/spec/card.md.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final

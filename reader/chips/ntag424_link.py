@@ -3,8 +3,6 @@
 SetConfiguration is deliberately missing: its options, such as the random ID, cannot be undone.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from typing import Final

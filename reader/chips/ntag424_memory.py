@@ -11,8 +11,6 @@ Based on the data sheet (NXP, NT4H2421Gx, rev. 3.0, 10.9). The access rights at 
 Native commands (class 90) are in :mod:`.ntag424_native`. Not modelled: mirrored data, short file identifiers.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from enum import Enum, auto

@@ -4,8 +4,6 @@ Follows the data sheet (NXP, NT4H2421Gx, rev. 3.0, 9 and 10). Any error ends the
 Not modelled: SetConfiguration, LRP, AuthenticateEV2NonFirst, GetCardUID, the originality signature and mirrored data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

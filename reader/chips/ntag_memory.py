@@ -4,8 +4,6 @@ Follows NXP's data sheet, rev. 3.2. The configuration pages, the password includ
 activation. Not modelled: the bits that freeze lock bits, the counter, the mirror and the originality signature.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -5,8 +5,6 @@ Two programs can open one serial port, and they share its baud rate, so ports ar
 board at the faster rate, so it may have to be reset first. A line that fails at the faster rate stays at 115200 baud.
 """
 
-from __future__ import annotations
-
 import errno
 import importlib
 import logging

@@ -4,8 +4,6 @@ The reader polls for chips by itself, and pcscd reports insertions and removals.
 each new chip and stays connected until it leaves. A chip that is activated a second time is reset first.
 """
 
-from __future__ import annotations
-
 import hashlib
 import socket
 import sys

@@ -4,8 +4,6 @@ The library waits for pcscd without a timeout, so calls run in a helper thread a
 :data:`CALL_S_MAX`. A hung pcscd then stops wristband payments only, instead of the whole register.
 """
 
-from __future__ import annotations
-
 import ctypes
 import threading
 from collections.abc import Callable

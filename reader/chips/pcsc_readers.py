@@ -3,17 +3,15 @@
 ISO-DEP APDUs pass through every reader unchanged. docs/spec/chips.md says what is known about each model.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.messages import _
 from reader.chips.ntag21x import ACK, READ, WRITE
 from reader.chips.profile import ChipLost, ChipRefused, NoReaderDevice
 
-Exchange: TypeAlias = Callable[[bytes], bytes]
+type Exchange = Callable[[bytes], bytes]
 
 OK: Final = b"\x90\x00"
 GET_UID: Final = bytes.fromhex("ffca000000")

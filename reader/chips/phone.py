@@ -1,7 +1,5 @@
 """What a phone can do to an emulated wristband: the chip's own commands, without a key or password."""
 
-from __future__ import annotations
-
 from reader.chips import ntag21x
 from reader.chips.emulator import ActiveChip
 from reader.chips.image import BadImage, CardImage

@@ -1,7 +1,5 @@
 """Hardware interfaces of the tap loop: :class:`Antenna` for NFC readers and :class:`ChipProfile` for chip families."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Any, Final, Protocol

@@ -1,7 +1,5 @@
 """Tells a chip's lasting refusal from a radio error: only the former repeats after a fresh activation."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from reader.chips.profile import AuthenticationFailed, ChipRefused

@@ -6,8 +6,6 @@ Mutual authentication exchanges two random numbers under a shared key and derive
 MAC covers the session's transaction identifier and command counter, so a message cannot be replayed or reordered.
 """
 
-from __future__ import annotations
-
 import hmac
 import zlib
 from dataclasses import dataclass, field, replace

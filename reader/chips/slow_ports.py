@@ -4,8 +4,6 @@ A PN532 that was switched to such a rate is out of reach until it loses power. T
 command's, so the ports are also listed in a file, if the user has a home directory.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from typing import Final

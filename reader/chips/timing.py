@@ -17,12 +17,10 @@ reads 256 bytes in less time than 106 kbit/s allows, so it is *assumed* to run a
 mode, which are given the time of plain ones. That chip's frames are limited to 128 bytes, so longer responses take two.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from enum import Enum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from reader.chips import iso_dep, ntag21x
 from reader.chips.ntag21x import PAGE_BYTES
@@ -100,7 +98,7 @@ LAYOUTS: Final = {Chip.NTAG213: ntag21x.NTAG213, Chip.NTAG215: ntag21x.NTAG215, 
 FRAME_BYTES: Final = {Chip.ISO_DEP: 256, Chip.NTAG424: 128}
 """Maximum frame size of each ISO-DEP chip. Chips not listed here are Type 2."""
 NOTHING: Final = ExchangeTime(0.0, 0.0)
-_FrameTime: TypeAlias = Callable[[int], float]
+type _FrameTime = Callable[[int], float]
 
 
 def block_bytes(chip: Chip) -> int:

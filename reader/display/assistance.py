@@ -4,8 +4,6 @@ A cloned wristband is blocked, but its account remains. Only the owner can say w
 theirs, so the sides are numbered: `reissue 3f9a-77c2 not 2` disputes side 2 and moves the account to a new wristband.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A wristband's mini statement, formatted for the console, for a panel and as JSON."""
 
-from __future__ import annotations
-
 from mesh.core.kinds import Operation
 from mesh.messages import _, join
 from mesh.payments.formats.currency import Currency

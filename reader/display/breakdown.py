@@ -1,7 +1,5 @@
 """The parts of the amount that a panel asks for, so that a guest can check it. They always add up to that amount."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

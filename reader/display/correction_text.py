@@ -1,7 +1,5 @@
 """Staff texts for the correction of a top-up."""
 
-from __future__ import annotations
-
 from mesh.messages import _, sentences
 from mesh.payments.formats.cash_rounding import round_cash
 from mesh.payments.formats.currency import Currency

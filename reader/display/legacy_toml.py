@@ -8,8 +8,6 @@ Each message id is split into sentences, and each sentence is looked up by its k
 wording. Displayed text is never parsed.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

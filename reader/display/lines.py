@@ -3,8 +3,6 @@
 A message about money says what happened, what that means for the money, and what to do next.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.kinds import Operation

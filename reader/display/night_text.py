@@ -1,7 +1,5 @@
 """What a reader's screens say about its night (docs/guide/closing.md)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.messages import _, sentences

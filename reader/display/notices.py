@@ -1,7 +1,5 @@
 """The texts, light and sound of every notice. Payment methods define further notices in their own modules."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The data model of a reader's screen, shared by the web page and the terminal view."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum, StrEnum

@@ -8,8 +8,6 @@ Panels do not show the network's state, which makes no difference to a sale. A r
 place of READY.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

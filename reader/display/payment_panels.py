@@ -1,7 +1,5 @@
 """Panels for split payments and for payment methods other than wristbands."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Texts about the payments of an order."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -6,8 +6,6 @@
 * Vouchers are never suggested, because a register cannot know whether the venue has issued any.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.kinds import Operation, Role

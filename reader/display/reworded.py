@@ -4,8 +4,6 @@
 sentences of earlier ids. The top-level table maps single sentences of those to their still older, original wording.
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Iterable, Iterator, Mapping
@@ -76,7 +74,7 @@ def _sentence_pairs(catalogue: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     """Pair the sentences of each message with those of its translation, where their number and placeholders agree."""
     for english, translated in catalogue.items():
         sentences, translations = split_sentences(english), split_sentences(translated)
-        if len(sentences) == len(translations) and all(map(fits, sentences, translations)):
+        if len(sentences) == len(translations) and all(map(fits, sentences, translations, strict=True)):
             yield from zip(sentences, translations, strict=True)
 
 

@@ -4,8 +4,6 @@ A translation is a shipped language, a gettext `.po` file, or a TOML file in the
 :mod:`reader.display.legacy_toml`. All become a mapping from message id to template.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Its wristband keys are public constants. Whenever a test is interrupted, any lat
 recognise the wristband and reset it. No real event accepts these keys.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

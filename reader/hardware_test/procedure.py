@@ -1,7 +1,5 @@
 """The guided procedure: admit each sample wristband, run the scenarios on it, and reset it whatever happens."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime

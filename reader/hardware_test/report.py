@@ -1,7 +1,5 @@
 """The results of a hardware test, and the report that contains them. The report is meant to be shared."""
 
-from __future__ import annotations
-
 import json
 import platform
 import statistics

@@ -1,12 +1,10 @@
 """A sample wristband on the NFC reader: recorded exchanges, simulated tears, the ownership check and the reset."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from mesh.errors import LocalError
 from mesh.payments.entries.packed_record import derive_chip_password
@@ -30,9 +28,8 @@ POLL_S: Final = 0.02
 _STORAGE_SIZE: Final = 6
 """Index in the response to GET_VERSION."""
 
-Tear: TypeAlias = Callable[[bytes, bytes], bool]
+type Tear = Callable[[bytes, bytes], bool]
 """Decides from the previous and the next command whether the connection breaks between them."""
-_Result = TypeVar("_Result")
 
 
 class StepFailed(LocalError):
@@ -74,7 +71,7 @@ class Sample:
 
         return replace(link, transceive=transceive)
 
-    def run(self, operation: Callable[[ChipLink], _Result], wait_s: float = WAIT_S) -> _Result:
+    def run[Result](self, operation: Callable[[ChipLink], Result], wait_s: float = WAIT_S) -> Result:
         """Run an idempotent operation on a fresh activation, again if the wristband slips."""
         for _attempt in range(ATTEMPTS_MAX):
             with suppress(ChipLost):

@@ -1,7 +1,5 @@
 """The taps of the hardware test. Each step checks the wristband's balance against the orders that were entered."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The real tap loop of a throwaway till, operated by the test. The wristband stays on the NFC reader between taps."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager

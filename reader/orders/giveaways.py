@@ -1,7 +1,5 @@
 """The value that an order or a tap gives away. The same amounts are authorised before it, and recorded with it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The stages of one tap: a basket waits for a wristband, and an intent is its write-ahead record on disk."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final

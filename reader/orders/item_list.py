@@ -9,8 +9,6 @@ numbers, commas and keywords. The names therefore decide how it is read:
 4. A list with two equally good readings is refused.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Lookup of product names by what staff type, ignoring case, width, spacing and, if necessary, accents."""
 
-from __future__ import annotations
-
 import operator
 import re
 import unicodedata

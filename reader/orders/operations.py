@@ -1,7 +1,5 @@
 """Names and panel texts of tap operations. docs/spec/tap.md defines their effect on accounts."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import Enum
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ An order may be split across several payments, and its SALE entry is written wit
 with negated lines. Without a price list, an order is a single line with the typed amount. So is a top-up by bank card.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 

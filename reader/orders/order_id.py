@@ -5,8 +5,6 @@ entry in the same transaction as the payment, and shows even after a power cut w
 bytes stay the reader's own random ones, so an order that is submitted again never repeats a tap id.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from reader.orders.intent import Basket, Intent, IntentDraft

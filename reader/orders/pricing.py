@@ -7,8 +7,6 @@ The page sends ``order @1f0c~1079 2 #1, 3 #9 back``: the id of its price list, t
 was started, and product numbers. The guest therefore pays the prices that the screen showed.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence

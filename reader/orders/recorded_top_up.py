@@ -1,7 +1,5 @@
 """A top-up in the register's log, and the arithmetic of correcting it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from mesh.payments.entries.payment_methods import PaymentMethod

@@ -1,7 +1,5 @@
 """Two extra rows in own.db's intent table, under reserved keys: the partially paid order and the register state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Resolution of an order's items against a price list: which products, amounts and options were chosen. No I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final, NamedTuple
 

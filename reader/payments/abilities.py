@@ -1,7 +1,5 @@
 """The description of what a register can do, from which its prompts, buttons and `help` are built."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Bank cards: the card terminal (:mod:`reader.bank_cards`) charges or refunds the whole amount due."""
 
-from __future__ import annotations
-
 from mesh.messages import _
 from mesh.payments.entries.payment_methods import PaymentMethod
 from reader.messages import type_or_touch

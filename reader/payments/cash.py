@@ -3,8 +3,6 @@
 Only multiples of the venue's smallest coin change hands. The payment that settles an amount records the difference.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Goods given away. The SALE format defines this method, so receipts can show it, but staff cannot choose it."""
 
-from __future__ import annotations
-
 from mesh.messages import _
 from mesh.payments.entries.payment_methods import PaymentMethod
 from reader.payments.cash import CashHandler

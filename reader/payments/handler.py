@@ -4,11 +4,8 @@ A :class:`PaymentHandler` holds all that is specific to one method: its command,
 can pay an order. Handlers are stateless and do no I/O; :mod:`reader.tap.payment_flow` acts on their decisions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from mesh.core.kinds import Operation, Role
 from mesh.messages import Message
@@ -85,9 +82,9 @@ class AwaitTerminal:
     order: CheckoutOrder
 
 
-PaymentStep: TypeAlias = PaymentRejected | PendingPayment | AwaitWristband | AwaitTerminal
+type PaymentStep = PaymentRejected | PendingPayment | AwaitWristband | AwaitTerminal
 """A decision that moves no money yet."""
-PaymentDecision: TypeAlias = OrderPayment | PaymentStep
+type PaymentDecision = OrderPayment | PaymentStep
 
 
 @dataclass(frozen=True, slots=True)

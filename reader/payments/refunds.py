@@ -9,8 +9,6 @@
    allowance would end up paying those.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

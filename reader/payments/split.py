@@ -1,7 +1,5 @@
 """Split payments: the effect of a committed or aborted tap on the partially paid order (`saved`)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from mesh.core.kinds import Operation

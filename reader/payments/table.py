@@ -1,7 +1,5 @@
 """The table of payment handlers, which drives typed commands, page buttons, panels, receipts and the cash drawer."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -9,8 +9,6 @@
    outcome.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -4,8 +4,6 @@ A top-up is paid in cash unless staff choose `card` before the tap. It then beco
 sale, so that no timeout, decline or power cut loses the charge. Its tap or `cancel` ends it. It has no SALE entry.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -6,8 +6,6 @@
 4. A rejected voucher leaves the order unchanged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Wristbands, the default method. `wristband` re-arms a declined order; `part 8.00` limits the next tap's amount."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from mesh.core.kinds import Operation

@@ -1,7 +1,5 @@
 """Recovery from the loss of the NFC reader. Meanwhile the register takes every other kind of payment."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NoReturn
 

@@ -1,7 +1,5 @@
 """Reader startup, wiring and shutdown. Payment decisions are made in :mod:`reader.tap`, not here."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Announce that a reader has started, stopped or moved. None opens or closes a night (:mod:`reader.program.night`)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from mesh.core.kinds import Kind, Lane

@@ -1,7 +1,5 @@
 """Open the configured NFC reader, or else whichever one is plugged in."""
 
-from __future__ import annotations
-
 import os
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path

@@ -9,8 +9,6 @@ therefore declined while either condition holds:
 The check adds no I/O to a tap: it uses measurements from earlier taps and from :func:`monitor_disk`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Point-of-sale equipment: the cash register and its drawer, the bank card terminal and the receipt printer."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Literal

@@ -1,7 +1,5 @@
 """The card terminal and printer checks of `tapmesh doctor`. A fault is a note, because the register still sells."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 

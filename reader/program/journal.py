@@ -1,7 +1,5 @@
 """The write-ahead journal for taps, in the device's own store. Each step of a tap is one durable transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Follow the language that the office chooses, at a register that has none of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Enrol a laptop as a register the first time that it is given a join code."""
 
-from __future__ import annotations
-
 import hashlib
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The metrics of a reader or stall, in addition to those of every device (:mod:`mesh.payments.service.metrics`)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.payments.entries.latency_body import Measure

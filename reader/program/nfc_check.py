@@ -1,7 +1,5 @@
 """The NFC reader check of `tapmesh doctor`."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from mesh.core.kinds import Role

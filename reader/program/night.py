@@ -1,11 +1,9 @@
 """Keep a running reader in the right night: close and open at the staff's command, and follow the other bars."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -51,7 +49,7 @@ CLOSED_S: Final = 15.0
 """Display time of the reply to a close, which has two sentences."""
 FOLLOW_QUOTA_SHARE_MAX: Final = 0.5
 """Each night costs a money log. Beyond this share of its quota, a reader moves on only at its staff's command."""
-_Display: TypeAlias = Callable[[RegisterReply], None]
+type _Display = Callable[[RegisterReply], None]
 
 
 async def resume_night(device: Device) -> None:

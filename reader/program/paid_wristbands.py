@@ -1,7 +1,5 @@
 """The wristbands that have paid and may still be at the reader. The next order may be another guest's."""
 
-from __future__ import annotations
-
 from typing import Final
 
 PAID_WRISTBANDS_MAX: Final = 2

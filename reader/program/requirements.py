@@ -1,7 +1,5 @@
 """What a reader requires of its certificate and options."""
 
-from __future__ import annotations
-
 import click
 
 from mesh.core.certificate import DeviceCertificate

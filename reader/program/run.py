@@ -1,7 +1,5 @@
 """Start, run and stop a reader. Shared by `tapmesh reader run` and `tapmesh stall open`."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 from functools import partial

@@ -4,8 +4,6 @@ systemd keeps the FIFO open while the reader is down, so orders wait in it. Thei
 wristband would pay. They are discarded, and staff are told.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

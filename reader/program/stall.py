@@ -9,8 +9,6 @@
 Creation is atomic: the stall is built in a staging directory and then renamed into place.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Creating or updating a stall from the command line. Everything is checked and confirmed before the first write."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial

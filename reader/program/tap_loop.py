@@ -5,13 +5,11 @@ commit) run in one worker-thread call. A tap therefore never waits for the event
 thread handoffs that each cost as much as a signature. A crash leaves a durable intent, resolved at the next start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -63,8 +61,6 @@ UNFINISHED_NOTICES: Final = frozenset(
     }
 )
 """Notices that end a tap with the order neither paid nor declined. Their latency is recorded separately."""
-
-_Result = TypeVar("_Result")
 
 
 def no_card_terminal(request: events.RequestCardPayment) -> None:
@@ -173,7 +169,7 @@ class TapLoop:
         while True:
             try:
                 command = commands.receive_nowait()
-            except (trio.WouldBlock, trio.EndOfChannel):
+            except trio.WouldBlock, trio.EndOfChannel:
                 return
             await self._handle_command(command)
 
@@ -327,10 +323,10 @@ class TapLoop:
         phase = self.machine.phase
         return isinstance(phase, Unfinished) or (isinstance(phase, Armed) and bool(phase.basket.card))
 
-    async def _in_thread(self, work: Callable[[], _Result]) -> _Result:
+    async def _in_thread[Result](self, work: Callable[[], Result]) -> Result:
         """Run `work` in the worker thread. Cancellation waits for it, which is safe because all chip I/O times out."""
 
-        def timed() -> tuple[_Result, int]:
+        def timed() -> tuple[Result, int]:
             TAP_DELAYS.set(self.recorder.stalls)
             return work(), self._now_us()
 
@@ -429,7 +425,7 @@ class TapLoop:
         chip.write_slot(effect.slot, effect.data)
         return events.SlotWritten(isinstance(chip, Ntag424Chip) and chip.confirms_writes and not self.always_reads_back)
 
-    def _on_air(self, exchange: Callable[[], _Result], stage: Measure) -> _Result | events.WristbandLost:
+    def _on_air[Result](self, exchange: Callable[[], Result], stage: Measure) -> Result | events.WristbandLost:
         began_us = self._now_us()
         try:
             result = exchange()
@@ -438,7 +434,7 @@ class TapLoop:
                 self._refused_uid = self._handled_uid
             self._chip_lost = not self._is_after_refusal
             return events.WristbandLost()
-        except (ChipLost, NoReaderDevice):  # The next poll reports a lost antenna.
+        except ChipLost, NoReaderDevice:  # The next poll reports a lost antenna.
             self._chip_lost = True
             return events.WristbandLost()
         else:

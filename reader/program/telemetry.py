@@ -1,7 +1,5 @@
 """Log entries in which a reader reports its tap latency. :mod:`.views.monitoring.latency` consumes them."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import trio

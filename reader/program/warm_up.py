@@ -4,8 +4,6 @@ The last step is a dry run: the real tap loop, keys, views, limits and disk, wit
 because each intent is inserted and deleted in one transaction and no TAP entry is signed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final

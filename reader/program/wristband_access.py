@@ -5,8 +5,6 @@ balance enquiry or a declined order therefore changes nothing, and a tear leaves
 that a blank imitation of a wristband that this device knows is declined before it is given that wristband's keys.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

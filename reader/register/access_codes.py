@@ -3,8 +3,6 @@
 The code is a password for the balance, so it is never part of a reply's `text` or `fields`, which are logged.
 """
 
-from __future__ import annotations
-
 import hmac
 from functools import partial
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ A wristband's record does not tell an allowance from a top-up. So every till mus
 before the first is given: otherwise one that is cut off would pay it out.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import trio

@@ -1,7 +1,5 @@
 """The bar that a running register is in (:mod:`mesh.payments.views.config.bars`)."""
 
-from __future__ import annotations
-
 from mesh.limits import NIGHTS_MAX
 from mesh.office.traders.book import TraderBook
 from mesh.payments.entries.payment_methods import PaymentMethod

@@ -1,7 +1,5 @@
 """Cashier sign-in on each screen of a register, checked against the venue's current staff list."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace

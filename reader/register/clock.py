@@ -4,8 +4,6 @@ While the wall clock is evidently wrong (:mod:`.device.clock_check`), the usual 
 The verdict is computed from memory on each request, so it changes as soon as the clock is set.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from typing import Final
@@ -179,7 +177,7 @@ def _parse_local_time(typed: str) -> int:
     try:
         entered = datetime.strptime(typed, "%Y-%m-%d %H:%M")  # noqa: DTZ007 - in local time
         unix_ms = round(1000 * entered.astimezone().timestamp())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         text = _("enter a valid date and time, like {example}. Nothing was changed")
         raise RegisterError(text.format(example=repr(_EXAMPLE))) from None
     if not is_plausible(unix_ms):

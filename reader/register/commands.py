@@ -16,12 +16,10 @@ A register that took over another's name has its own receipt series, as in `2-41
 identifier, so that a receipt of its predecessor cannot refund one of its sales.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.errors import LocalError
 from mesh.limits import TILL_NOTE_CHARS_MAX, TOTAL_MINOR_MAX
@@ -65,7 +63,7 @@ _PRINT_REPORT: Final = re.compile(r"print (?:x|report|x[ -]?report|(?P<z>z|z[ -]
 _RECEIPT_ID: Final = re.compile(r"(?:(?P<series>\d{1,20})-)?(?P<number>\d{1,20})")
 
 
-RegisterResult: TypeAlias = RegisterReply | RefundOrder
+type RegisterResult = RegisterReply | RefundOrder
 
 
 class Register:

@@ -1,7 +1,5 @@
 """Reimbursement of a clone's purchases: the guest disputes one side of a double spend, and a till signs it off."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Taps continue while the day is being closed, so closing is optimistic: it retries if the log grew after it was read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial

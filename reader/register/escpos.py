@@ -3,8 +3,6 @@
 User-supplied names cannot inject commands: characters outside the code page are transliterated or become "?".
 """
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Iterable
 from typing import Final

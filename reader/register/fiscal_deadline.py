@@ -12,8 +12,6 @@ the age. Queries are answered from memory, and the state is saved between taps: 
 the clock has been set.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime

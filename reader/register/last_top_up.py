@@ -4,8 +4,6 @@ Only the latest top-up can be corrected, until the drawer is counted or the nigh
 rest (:mod:`reader.payments.top_up_voids`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, pairwise, takewhile

@@ -1,13 +1,11 @@
 """Read this register's own sales back from its history (:mod:`mesh.payments.device.history`)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain, pairwise
-from typing import Final, TypeVar
+from typing import Final
 
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Operation
@@ -33,12 +31,11 @@ from reader.orders.saved_order import SavedOrder
 
 _SALE_OR_VOID: Final = frozenset({Operation.SALE, Operation.VOID})
 READ_BATCH_ENTRIES: Final = 200
-_Result = TypeVar("_Result")
 
 
-async def scan_own_entries(
-    device: Device, work: Callable[[Iterator[Entry]], _Result], *, after_gaps: bool = True
-) -> _Result:
+async def scan_own_entries[Result](
+    device: Device, work: Callable[[Iterator[Entry]], Result], *, after_gaps: bool = True
+) -> Result:
     """Run `work` in a thread on the money entries of the device's history, newest first.
 
     `after_gaps` includes returned entries whose predecessors are still missing.

@@ -7,8 +7,6 @@ A supervisor answers a refusal with `approve PIN`, which repeats the command, or
 Only a console may send the latter without a refusal before it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass

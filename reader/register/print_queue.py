@@ -1,7 +1,5 @@
 """Background queue for receipts, reports and cash drawer pulses. Printer errors come later, and delay nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,12 +1,10 @@
 """Driver for a network, USB or serial receipt printer. Failures become messages for staff and never stop a sale."""
 
-from __future__ import annotations
-
 import errno
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -40,7 +38,7 @@ _PRINTING_S: Final = 1.0
 
 _ERRORS: Final = (trio.TooSlowError, trio.BrokenResourceError, OSError, ValueError, TerminalError)
 
-_Stream: TypeAlias = trio.SocketStream | DeviceStream
+type _Stream = trio.SocketStream | DeviceStream
 
 
 class Printer:

@@ -3,11 +3,9 @@
 Each request is answered with one byte that does not identify its request, so requests must be sent one at a time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import IntEnum
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.messages import Message, _
 
@@ -31,7 +29,7 @@ class StatusRequest(IntEnum):
         return b"\x10\x04" + bytes([self])
 
 
-PrinterStatus: TypeAlias = Mapping[StatusRequest, int]
+type PrinterStatus = Mapping[StatusRequest, int]
 """The response to each request that the printer answered."""
 
 _FAULTS: Final = (

@@ -1,7 +1,5 @@
 """A guard that stops sales before other devices would reject them for exceeding the quota (docs/spec/quota.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -4,13 +4,11 @@ All figures come from the SALE entry and its supplement. VAT and payments are gr
 agree to the cent with every report.
 """
 
-from __future__ import annotations
-
 import unicodedata
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.text import display_width
 from mesh.messages import Number, _
@@ -20,7 +18,7 @@ from mesh.payments.views.sales.postings import PAYMENT_ACCOUNTS, sale_postings
 from mesh.payments.views.sales.totals import vat_by_rate
 from reader.payments.table import HANDLERS
 
-Translate: TypeAlias = Callable[[str], str]
+type Translate = Callable[[str], str]
 _LINE_LABELS: Final = {
     LineKind.GOODS: _("Goods"),
     LineKind.CUP_OUT: _("Cup deposit"),

@@ -5,8 +5,6 @@ that it is ready, and before it gets the receipt. A print that certainly failed 
 with an unknown outcome does. Showing a receipt on screen records nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final

@@ -5,8 +5,6 @@ it knows. The distance is random, because a backup that is restored twice must n
 A copy of the register that runs elsewhere also returns entries, without end. It is reported instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace

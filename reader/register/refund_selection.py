@@ -4,8 +4,6 @@ Lines and payments may have either sign: a returned deposit is a negative line, 
 However a sale is divided, its refunds sum exactly to it: the amounts in every line, and the VAT at every rate.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace

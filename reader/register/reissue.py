@@ -10,13 +10,11 @@ A power cut between the two steps loses nothing, and the command can be repeated
 A venue may require the command to end in `code 7K2M0-XW4Q1`, or in `override` and a manager's PIN.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.errors import LocalError
@@ -47,7 +45,7 @@ from reader.tap.events import Balance, Red
 from reader.tap.venue_views import NO_CURRENCY, writer_name
 from reader.wristbands.statement import REISSUE_REASONS, side_lines
 
-LastPresented: TypeAlias = "Balance | Red | None"
+type LastPresented = Balance | Red | None
 """The screen for the wristband that was last presented to this till."""
 
 

@@ -1,7 +1,5 @@
 """The result of a register command, in the forms that the console and the screens need."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Layout of an X or Z report for the receipt printer, whose paper is narrower than the report on screen."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 from typing import Final

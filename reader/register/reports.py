@@ -4,8 +4,6 @@ Printing a report writes nothing to the log. A day is closed before its Z report
 delay or undo the close.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

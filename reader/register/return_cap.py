@@ -1,7 +1,5 @@
 """A register's check of its cap on deposit returns, before any payment (spec/check.md, "Deposit returns")."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from mesh.core.certificate import DeviceCertificate

@@ -4,8 +4,6 @@ No order or payment begins. What has already moved money is recorded: a written 
 rest of a started refund.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import trio

@@ -5,8 +5,6 @@ only reduce a reissue, and are therefore stored without their signatures, as a p
 The file is not synced, so that no tap waits for it: after a power cut, present the wristband again.
 """
 
-from __future__ import annotations
-
 import os
 from collections import deque
 from contextlib import suppress

@@ -9,8 +9,6 @@
 Earlier releases read and write only the first form. Their one cashier becomes the console's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Turn a scanned ticket into the order that loads its credit."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from mesh.core.kinds import Operation

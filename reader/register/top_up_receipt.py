@@ -3,8 +3,6 @@
 A top-up is not a sale: its receipt has no number and no VAT, and printing it records nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

@@ -14,8 +14,6 @@ A sale is unsent if its receipt number is above that of the newest fiscal acknow
 Sales within :data:`GROUP_MS` of each other share the age of the first.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field, replace
 from typing import Final

@@ -3,8 +3,6 @@
 Only time forgives a wrong PIN. If a right one did, cashiers could enter their own between guesses at a supervisor's.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 FREE_ATTEMPTS: Final = 3

@@ -4,8 +4,6 @@ The process still exits with the original error, and its supervisor restarts it,
 delays the exit, so that staff can read the reason, until the disk accepts writes again.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Parser for the order and payment commands that staff type, or that the page sends for a button."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial

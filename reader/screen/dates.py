@@ -1,7 +1,5 @@
 """Timestamps for a mini statement. They are read from disk after the balance is displayed, so as not to delay it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """The console's display, and its combination with the live screen. Both also show replies to register commands."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 The register refuses the page's command. The page asks for the amount, and sends `float 100 then COMMAND`.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Final

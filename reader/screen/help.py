@@ -1,7 +1,5 @@
 """The rows of `help`, limited to the commands that this register accepts."""
 
-from __future__ import annotations
-
 from mesh.core.kinds import Operation
 from reader.display.panel_parts import Choice, command_examples, order_choices
 from reader.payments.abilities import Abilities

@@ -4,8 +4,6 @@ All screens show the checkout, and are told whether its order is theirs. The rep
 report, appears only on the screen that asked for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
@@ -221,7 +219,7 @@ class LiveScreen:
 
     async def follow(
         self, screen: str = CONSOLE, *, reports_paint: bool = False, shows_progress: bool = False
-    ) -> AsyncGenerator[ScreenState, None]:
+    ) -> AsyncGenerator[ScreenState]:
         """Yield the current state whenever it differs from the one that this viewer last received.
 
         A change of the backlog alone counts only with `shows_progress`, because a page redraws its buttons each time.

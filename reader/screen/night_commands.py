@@ -1,7 +1,5 @@
 """The commands `open` and `close`, and what `float`, `count` and `sign in` mean for the night."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, Protocol

@@ -1,7 +1,5 @@
 """Submit the checkout's commands to :meth:`reader.register.permissions.Permissions.authorise`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The sender of a command. A register has one checkout, but each of its screens has its own order and cashier."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The outcomes of the screens' orders, so that each page keeps its unpaid orders and shows its own change."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from enum import StrEnum

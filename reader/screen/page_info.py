@@ -3,12 +3,10 @@
 A poll is answered from cached values and triggers a refresh, which runs only while no tap is in progress.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from itertools import chain, islice, starmap
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -42,7 +40,6 @@ RANKING_SALES: Final = 500
 RECEIPTS_SHOWN: Final = 20
 LOW_STOCK: Final = 10
 """Stock level at which a product's button starts to show the remaining quantity."""
-_Result = TypeVar("_Result")
 
 
 class PageInfo:
@@ -199,7 +196,7 @@ class PageInfo:
         self._best_sellers, order_ids = await self._scan_sales(read)
         return order_ids
 
-    async def _scan_sales(self, work: Callable[[Iterator[tuple[Entry, SaleBody]]], _Result]) -> _Result:
+    async def _scan_sales[Result](self, work: Callable[[Iterator[tuple[Entry, SaleBody]]], Result]) -> Result:
         """Run `work` in a thread on this register's sales, newest first."""
 
         def sales(entries: Iterator[Entry]) -> Iterator[tuple[Entry, SaleBody]]:

@@ -32,8 +32,6 @@ A page names its screen with a random id: in the WebSocket's query as `KEY&scree
 A client that names none is a screen of its own for as long as it stays connected.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -4,11 +4,10 @@ The bar's own screen is served on 127.0.0.1, and paired tablets optionally on th
 (:mod:`reader.screen.tablets`). This module does the I/O; :mod:`reader.screen.page_protocol` defines what is allowed.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 from collections import deque
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from http import HTTPStatus
@@ -141,11 +140,10 @@ class PageServer:
 
     async def _connection(self, stream: trio.abc.Stream) -> None:
         """Serve one connection. Its errors close only that connection."""
-        with ConnectionGuard():
-            try:
-                await self._serve(stream)
-            except* (h11.ProtocolError, wsproto.utilities.ProtocolError, page_protocol.PageProtocolError):
-                pass  # Any local process can send garbage here, which is not worth reporting to staff.
+        # Any local process can send garbage here, which is not worth reporting to staff.
+        garbage = h11.ProtocolError, wsproto.utilities.ProtocolError, page_protocol.PageProtocolError
+        with ConnectionGuard(), suppress(*garbage):
+            await self._serve(stream)
 
     async def _serve(self, stream: trio.abc.Stream) -> None:
         async with stream:

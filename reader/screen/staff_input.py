@@ -1,7 +1,5 @@
 """Routing of staff input to the register (drawer, receipts) or to the checkout (orders, payments)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import replace

@@ -13,8 +13,6 @@ A tablet can do all that the bar's screen can, including top-ups, except pair ot
 stores only a digest of each tablet's key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

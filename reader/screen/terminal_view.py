@@ -4,8 +4,6 @@ The last two rows are a separate scroll region in which the terminal echoes inpu
 run in a thread, so that a stalled terminal (Ctrl-S, a dead connection) cannot delay a tap.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping, Sequence

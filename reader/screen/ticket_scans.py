@@ -5,8 +5,6 @@ text that it saw, and then the keys by their US labels. The command is `scan TEX
 `ticket TEXT [KEYS]` if it must not be taken for a voucher.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,9 +1,7 @@
 """The queue of requests from all pages, which the reader handles one at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -16,7 +14,7 @@ TOUCHES_WAITING_MAX: Final = 32
 _REQUESTS_WAITING_MAX: Final = 8 * TOUCHES_WAITING_MAX
 """The extra room is for queries: a page submits no further order until its query is answered."""
 
-Respond: TypeAlias = Callable[[str], None]
+type Respond = Callable[[str], None]
 """Sends a message to the page that made a request, without blocking."""
 
 

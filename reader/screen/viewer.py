@@ -1,7 +1,5 @@
 """The WebSocket of one open page."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import aclosing, suppress
 from typing import Final

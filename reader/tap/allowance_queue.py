@@ -1,7 +1,5 @@
 """A queue of crew allowances: one order that is armed again after each wristband, until it ends like any other."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from hashlib import sha256
 

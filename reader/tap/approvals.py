@@ -1,7 +1,5 @@
 """Ties each approval that this reader requests to one order, and releases it if that order ends without its tap."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Cancellation of a partially paid order or a started refund: rules 2 and 4 of :mod:`reader.tap.payment_flow`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ No tap can take more than a record has, so a wristband that shows too little fir
 no green light. The payout is then armed again, and completes if the wristband stays on the reader.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from hashlib import sha256
 

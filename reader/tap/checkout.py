@@ -14,12 +14,10 @@ The reader (:mod:`reader.program.tap_loop`), the simulator and the tests all run
 Actions run one at a time, in order. The effects of a response join the end of the queue.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.device.own_logs import EntryDraft
@@ -169,11 +167,9 @@ def _release_draft(approval: Approval) -> EntryDraft:
     return EntryDraft(Lane.CONTROL, Kind.APPROVAL_RELEASE, approval.encode_release())
 
 
-CheckoutAction: TypeAlias = (
-    JournalTransaction | events.WriteSlot | events.ReadBack | events.Show | events.RequestCardPayment
-)
-_CommitInputs: TypeAlias = tuple[OpenIntent, int, frozenset[Role], SavedOrder | None, CardRefund | None]
-ChipResponse: TypeAlias = events.SlotWritten | events.SlotRead | events.WristbandLost
+type CheckoutAction = JournalTransaction | events.WriteSlot | events.ReadBack | events.Show | events.RequestCardPayment
+type _CommitInputs = tuple[OpenIntent, int, frozenset[Role], SavedOrder | None, CardRefund | None]
+type ChipResponse = events.SlotWritten | events.SlotRead | events.WristbandLost
 
 
 class Checkout:

@@ -1,10 +1,8 @@
 """Commands that staff and peripherals send to the tap loop."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 import trio
 
@@ -115,9 +113,9 @@ class BankCardResult:
     request: int
 
 
-_DirectEvent: TypeAlias = Cancel | Served | NotServed | InvalidCommand | Pay | CardCharged | CardNotCharged
+type _DirectEvent = Cancel | Served | NotServed | InvalidCommand | Pay | CardCharged | CardNotCharged
 """Commands that the tap loop passes to the machine unchanged."""
-Command: TypeAlias = NewOrder | VoidLastSale | RefundOrder | Barrier | BankCardResult | _DirectEvent
+type Command = NewOrder | VoidLastSale | RefundOrder | Barrier | BankCardResult | _DirectEvent
 
 
 class Display(Protocol):

@@ -1,10 +1,8 @@
 """Inputs (events) and outputs (effects) of the tap machine, and the screens that its `Show` effect carries."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.card_refund import CardRefund
@@ -152,10 +150,10 @@ class CardResultUnknown:
     """True for an unclear response, as opposed to a timeout or a lost connection."""
 
 
-StaffEvent: TypeAlias = Arm | Cancel | VoidLast | Served | NotServed | InvalidCommand | OrderTimedOut
-TerminalResult: TypeAlias = CardCharged | CardNotCharged | CardResultUnknown
-_Completion: TypeAlias = IntentDurable | SlotWritten | SlotRead | CommitDurable | AbortDurable | GreenShown
-Event: TypeAlias = StaffEvent | Pay | TerminalResult | WristbandRead | WristbandLost | WristbandReplaced | _Completion
+StaffEvent = Arm | Cancel | VoidLast | Served | NotServed | InvalidCommand | OrderTimedOut
+TerminalResult = CardCharged | CardNotCharged | CardResultUnknown
+type _Completion = IntentDurable | SlotWritten | SlotRead | CommitDurable | AbortDurable | GreenShown
+type Event = StaffEvent | Pay | TerminalResult | WristbandRead | WristbandLost | WristbandReplaced | _Completion
 
 # --- Screens ---
 
@@ -247,7 +245,7 @@ class TapNotice(Enum):
     TOP_UP_REFUNDED = "top_up_refunded"
 
 
-AnyNotice: TypeAlias = TapNotice | PaymentNotice
+type AnyNotice = TapNotice | PaymentNotice
 
 
 @dataclass(frozen=True, slots=True)
@@ -329,7 +327,7 @@ class OrderSettled:
         return max(0, round_cash(self.tendered_minor, self.order.cash_increment) - last.rounded_minor)
 
 
-Screen: TypeAlias = Green | Red | Amber | CommandRejected | Balance | OrderSettled
+type Screen = Green | Red | Amber | CommandRejected | Balance | OrderSettled
 
 # --- Effects: those that name no response event need none ---
 
@@ -470,7 +468,7 @@ class Show:
     screen: Screen
 
 
-_TapEffect: TypeAlias = StoreIntent | WriteSlot | ReadBack | CommitEntry | AbortEntry | DropIntent
-_CheckEffect: TypeAlias = RequestOnlineCheck | ReleaseApproval
-_OrderEffect: TypeAlias = RecordSale | RecordCardRefund | SaveOrder | AbortOrder | RefundInLedger | RequestCardPayment
-Effect: TypeAlias = _TapEffect | _CheckEffect | _OrderEffect | RecordKept | PostCredit | LogSightings | Show
+type _TapEffect = StoreIntent | WriteSlot | ReadBack | CommitEntry | AbortEntry | DropIntent
+type _CheckEffect = RequestOnlineCheck | ReleaseApproval
+type _OrderEffect = RecordSale | RecordCardRefund | SaveOrder | AbortOrder | RefundInLedger | RequestCardPayment
+type Effect = _TapEffect | _CheckEffect | _OrderEffect | RecordKept | PostCredit | LogSightings | Show

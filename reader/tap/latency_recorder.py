@@ -4,8 +4,6 @@ Timings are buffered until :mod:`reader.program.telemetry` takes them. Until the
 actually painted the result.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass

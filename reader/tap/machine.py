@@ -31,8 +31,6 @@ A tap that is interrupted between INTENT and COMMIT is *torn*. The rules (see al
 13. A credit without receipt that may repeat an interrupted one needs a second tap, if a person entered it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final

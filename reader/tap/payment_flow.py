@@ -19,8 +19,6 @@ The tap machine handles one tap at a time and calls this module when a tap affec
 9. A tap pays at most the per-tap cap. The rest of the order, or of the share that `part` named, is armed next.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from mesh.core.kinds import Operation

@@ -3,12 +3,10 @@
 In every phase, `began_us` is when the wristband was detected and `armed` is the order to arm once the tap has ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 from reader.orders.intent import Basket, Intent, IntentDraft
 from reader.payments.handler import Pay
@@ -133,8 +131,8 @@ class ConfirmingCharge:
     """Set for a top-up on a manual terminal. As with cash, its tap confirms the payment, until the order times out."""
 
 
-_TapInProgress: TypeAlias = IntentPending | Writing | ReadingBack | Committing | Acknowledging | Aborting
-Phase: TypeAlias = Idle | Armed | _TapInProgress | ConfirmingServed | Unfinished | AwaitingTerminal | ConfirmingCharge
+type _TapInProgress = IntentPending | Writing | ReadingBack | Committing | Acknowledging | Aborting
+type Phase = Idle | Armed | _TapInProgress | ConfirmingServed | Unfinished | AwaitingTerminal | ConfirmingCharge
 
 _CARD_RESULTS: Final = (events.CardCharged, events.CardNotCharged)
 

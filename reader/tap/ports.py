@@ -1,7 +1,5 @@
 """Interfaces that a checkout needs from its device. The simulator and the tests have their own implementations."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Its store was restored to an earlier moment. An order or a torn tap that was ope
 a sale that looks refundable may have been refunded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace

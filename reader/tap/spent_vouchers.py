@@ -4,8 +4,6 @@ The check runs before every further payment and after a restart. It runs again o
 charged, because either can take a long time. That payment is kept, and the order waits for the rest.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from reader.orders.intent import Intent, next_basket

@@ -1,7 +1,5 @@
 """Transitions for staff commands and timeouts: rules 5, 6, 8 and 9 of :mod:`reader.tap.machine`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from mesh.core.kinds import Operation

@@ -1,10 +1,7 @@
 """State and context of the tap machine, and the transitions that its modules share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeAlias
 
 from mesh.core.kinds import Operation
 from mesh.payments.formats.cash_rounding import NO_ROUNDING
@@ -106,7 +103,7 @@ class TapContext:
         return NO_ROUNDING if self.terms is None else self.terms.cash_rounding_minor
 
 
-Transition: TypeAlias = tuple[TapState, tuple[events.Effect, ...]]
+type Transition = tuple[TapState, tuple[events.Effect, ...]]
 
 
 def commit(state: TapState, intent: Intent, began_us: int, armed: Basket | None) -> Transition:

@@ -14,8 +14,6 @@
 * Such a commit is final, since a copy may have spent it. If the wristband returns without the record, it is written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The tap machine's read access to a device's views: settings, signing keys and evidence against wristbands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace

@@ -4,8 +4,6 @@ The counters on a chip are copied with the chip, so each copy would get the limi
 the debits of every copy that this reader has served or heard of.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import pairwise

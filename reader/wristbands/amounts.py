@@ -4,8 +4,6 @@ A payout takes the whole balance, unless the account is known to have less. A re
 correction) adds the difference to its account.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.kinds import Operation

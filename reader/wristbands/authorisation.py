@@ -19,8 +19,6 @@ For a sale that is split at the per-tap cap, checks 4 and 6 include its later ta
 the first part rather than halfway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 

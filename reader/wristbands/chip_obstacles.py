@@ -1,7 +1,5 @@
 """Declines for chips that can be read but must not be written."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.messages import _

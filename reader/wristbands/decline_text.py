@@ -1,7 +1,5 @@
 """Decline messages for till caps and online checks. Staff are told what to do, and then one reason."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, assert_never

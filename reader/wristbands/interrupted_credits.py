@@ -3,8 +3,6 @@
 Those reach the account by themselves, so the guest would get the money twice (spec/closing.md, "Made good at a till").
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.messages import _, sentences

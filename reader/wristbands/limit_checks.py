@@ -3,8 +3,6 @@
 The limits themselves are in :mod:`reader.wristbands.offline_limits`.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

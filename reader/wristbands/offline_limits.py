@@ -18,13 +18,11 @@ The offline counters are part of the signed wristband record. These rules apply,
    acknowledgement here, the service may have the top-up, and may have let a copy spend all of it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.chain import EntryBatch, Fields
 from mesh.core.kinds import Kind
@@ -51,7 +49,7 @@ class Doubt(Enum):
     """The entries here do not prove that the money is still in the account."""
 
 
-CheckCause: TypeAlias = Limit | Doubt
+type CheckCause = Limit | Doubt
 
 
 class OnlineCheckState(Enum):

@@ -4,8 +4,6 @@ A check times out either because the network is down or because the service lack
 `acknowledged`, a counter that rises whenever the service acknowledges more of this device's logs, tells these apart.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

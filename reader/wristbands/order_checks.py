@@ -1,7 +1,5 @@
 """The checks that need no wristband. They run when an order is entered, and again when its tap is authorised."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from mesh.core.kinds import Operation, Role

@@ -1,7 +1,5 @@
 """How much of a presented record is crew allowance, when some of the wristband's taps may be missing here."""
 
-from __future__ import annotations
-
 from mesh.payments.entries.wristband_record import WristbandRecord
 from mesh.payments.views.wristbands.allowance import crew_allowance_minor
 from mesh.payments.views.wristbands.carry import has_gap

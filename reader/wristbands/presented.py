@@ -1,7 +1,5 @@
 """The wristband on the reader, as the checks of a tap see it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 Each may raise :class:`ChipLost`, after which the same call on the next activation resumes, or :class:`ChipRefused`.
 """
 
-from __future__ import annotations
-
 from mesh.messages import _
 from mesh.payments.formats.chip_keys import ChipKeys
 from mesh.payments.formats.wristband_id import card_id

@@ -1,7 +1,5 @@
 """The result of a declined tap."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 

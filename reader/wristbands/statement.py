@@ -4,8 +4,6 @@ Lines come from the replicated logs. Changes that only the wristband's two recor
 reader can show what was paid at a reader that failed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from typing import Final

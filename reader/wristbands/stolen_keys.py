@@ -5,8 +5,6 @@ have written a MAC record, and an honest guest's shows more while a top-up is in
 account. Later records inherit that limit, because an honest bar copies a forged balance into the record that it writes.
 """
 
-from __future__ import annotations
-
 from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.payments.entries.wristband_record import PACKED_VERSION, WristbandRecord, decode_record, record_hash
 from mesh.payments.views.device_views import DeviceViews

@@ -1,7 +1,5 @@
 """The venue settings that authorising a tap depends on."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from mesh.payments.formats.cash_rounding import NO_ROUNDING

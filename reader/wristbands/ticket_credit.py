@@ -1,7 +1,5 @@
 """The checks on a ticket's credit, when it is scanned and again at the tap."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from mesh.messages import _, sentences

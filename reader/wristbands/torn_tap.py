@@ -11,8 +11,6 @@ The intent holds R, the record that the tap read, and W, the record that it may 
 | anything else | UNCLEAR |
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from mesh.payments.entries.wristband_record import RECORD_BYTES, parent_field, record_hash

@@ -1,7 +1,5 @@
 """What a reader's stored entries say about the records that no tap among them wrote."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from dataclasses import replace
 

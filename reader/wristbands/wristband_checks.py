@@ -1,7 +1,5 @@
 """The checks that need no order: a wristband is readable and genuine, and the logs hold nothing against it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -4,13 +4,11 @@
 simulated (:mod:`tests.simulators.shell.machine`).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 import trio.testing
@@ -75,7 +73,7 @@ class Life:
         return screen
 
 
-Person: TypeAlias = Callable[[Life], Awaitable[None]]
+type Person = Callable[[Life], Awaitable[None]]
 
 
 async def nothing(life: Life) -> None:

@@ -1,7 +1,5 @@
 """Fixtures for fault sweeps: a simulated disk, and a device whose keys are on the real disk."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

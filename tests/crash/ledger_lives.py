@@ -4,15 +4,13 @@ A gateway sends batches in order and retries each until it gets a response. Afte
 fault-free reference, either at the last acknowledged step or one step later.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.results import LedgerTotals
@@ -30,7 +28,7 @@ from tests.support.register.stock import offered
 from tests.support.rules import config_log
 
 CHECKPOINT_PAGES: Final = 16
-State: TypeAlias = tuple[object, ...]
+type State = tuple[object, ...]
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,13 +4,11 @@ Each process opens the store, checks it against what earlier ones acknowledged, 
 Peers may have seen any acknowledged entry, so `shown` persists across lives to detect a seq that is used twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.chain import KnownHead, validate_batch
 from mesh.core.entry import NO_PREV, decode_entry
@@ -25,7 +23,7 @@ from tests.crash.seeding import seeded_runtime
 from tests.crash.sweep import DurabilityViolation, require
 from tests.support.devices.checkpoints import run_virtually
 
-Place: TypeAlias = tuple[bytes, int]
+type Place = tuple[bytes, int]
 """Log id and seq."""
 CHECKPOINT_PAGES: Final = 24
 """Small enough for the script to trigger checkpoints. Production uses 4096."""

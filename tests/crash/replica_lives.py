@@ -4,8 +4,6 @@ A real node receives an ordered log, a fork, a detached segment that is merged l
 The first process gets them in that order; later ones sync with a peer that has everything.
 """
 
-from __future__ import annotations
-
 from contextlib import nullcontext, suppress
 from functools import partial
 from pathlib import Path

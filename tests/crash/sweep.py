@@ -3,8 +3,6 @@
 A "life" is one process lifetime. own.db, replica.db and the settlement ledger each implement :class:`Lives`.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """One order with a power cut and a torn wristband write, followed by recovery and an audit of the money."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

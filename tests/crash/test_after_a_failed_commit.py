@@ -1,7 +1,5 @@
 """After a failed commit, the process stops writing and exits with a dedicated code."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Entries that a replica reported as durable survive any later power cut."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Power cuts at every disk operation of a top-up by bank card. The card is charged once, and the money is not lost."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

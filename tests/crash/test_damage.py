@@ -1,7 +1,5 @@
 """Store corruption is either harmless or reported, and a replica is quarantined only on request."""
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Power cuts under a complete reader, with the real `open_device` and journal on a simulated disk."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The fault model of the simulated disk, on which every sweep depends."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The signatures and fsyncs on a sale's critical path."""
 
-from __future__ import annotations
-
 from collections import Counter as Sums
 from collections.abc import Callable
 from functools import wraps

@@ -1,7 +1,5 @@
 """The settlement ledger posts acknowledged batches exactly once despite power cuts and I/O errors."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

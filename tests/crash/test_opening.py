@@ -1,7 +1,5 @@
 """Opening a store after a failed commit, with a newer schema, or on a failing disk."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """own.db on a disk that loses power or fails at any operation: nothing acknowledged is lost, no seq is used twice."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

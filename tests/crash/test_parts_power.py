@@ -4,8 +4,6 @@ No part is charged twice and the order is never lost. Simulated staff and guests
 (:mod:`tests.simulators.shell.split_payments`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path

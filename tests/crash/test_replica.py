@@ -1,7 +1,5 @@
 """replica.db may roll back after a fault, but always reopens and catches up from a peer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

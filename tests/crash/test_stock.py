@@ -1,7 +1,5 @@
 """Responses to the online shop stay valid across power cuts."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A full or slow disk, or too many open taps, makes the reader refuse new orders without losing data."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

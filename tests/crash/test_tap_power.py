@@ -4,13 +4,11 @@ No acknowledged tap is lost or charged twice, the log stays intact, and each ope
 (docs/spec/tap.md). :mod:`tests.crash.tap_cases` has the invariants.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 
@@ -36,7 +34,7 @@ ENDINGS: Final = tuple(FollowUp)
 NEVER: Final = 1_000
 """A command or a disk operation that no tap reaches."""
 
-Doors: TypeAlias = Callable[[Chip], tuple[Bar, InitialState]]
+type Doors = Callable[[Chip], tuple[Bar, InitialState]]
 
 
 @pytest.fixture
@@ -198,6 +196,6 @@ def test_sweep_finds_what_a_disk_that_lies_about_sync_has_lost(doors: Doors) -> 
     for cut in cuts:
         try:
             Tap(bar, evening, Case(60, cut, Fate.DROPPED, FollowUp.CANCELLED), lies_about_sync=True).play()
-        except (AssertionError, BaseExceptionGroup):
+        except AssertionError, BaseExceptionGroup:
             broken += 1
     assert broken > len(cuts) // 2

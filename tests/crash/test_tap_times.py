@@ -1,7 +1,5 @@
 """Latency records of failed and delayed taps."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 

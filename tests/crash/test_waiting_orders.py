@@ -1,7 +1,5 @@
 """Queued orders in virtual time: which wristband pays them, and when they expire."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import trio

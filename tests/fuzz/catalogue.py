@@ -1,7 +1,5 @@
 """The registry of fuzz targets, their corpora, and cost measurement."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

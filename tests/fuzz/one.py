@@ -10,8 +10,6 @@
 Instrumenting the imports takes seconds, so `--each` does it once and forks for each target.
 """
 
-from __future__ import annotations
-
 import importlib
 import json
 import os

@@ -3,8 +3,6 @@
 They model a malicious enrolled device or, for certificates, a faulty authority.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from typing import Final

@@ -4,8 +4,6 @@ A session must decode the same messages however its stream is fragmented. A node
 raise, exceed its bounds, store an unsigned entry or report a fork that does not exist.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 from typing import Final

@@ -7,8 +7,6 @@ code is bounded only by its allocations.
 A fuzzer cannot guess hashes or signatures, so the targets in `tests.fuzz.signed` add valid ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import date

@@ -1,7 +1,5 @@
 """Coverage-guided fuzzing and cost bounds. `tests/fuzz/targets.py` states the invariant."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

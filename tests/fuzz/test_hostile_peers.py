@@ -4,8 +4,6 @@ The messages are well-formed, because the session rejects others. They carry hea
 unknown and forked logs, on several links at once, while store reads complete late.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from hypothesis import given

@@ -3,8 +3,6 @@
 Inputs are random bytes, arbitrary CBOR (including forbidden forms) and mutations of valid inputs.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

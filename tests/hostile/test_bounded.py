@@ -1,7 +1,5 @@
 """A node under attack keeps its memory bounded and detects forged entries."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Links between honest nodes survive relaying a log that forks directly after a bad signature."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

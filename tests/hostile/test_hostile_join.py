@@ -1,7 +1,5 @@
 """Attacks on enrolment by join code: guessing, eavesdropping, impersonation and stolen codes."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Attacks on a running node close the attacker's link with a reason, and affect no other peer."""
 
-from __future__ import annotations
-
 import secrets
 import ssl
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A revoked device is disconnected immediately, even if it has stopped reading."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from pathlib import Path

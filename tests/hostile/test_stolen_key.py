@@ -1,7 +1,5 @@
 """A device stores a fork signed with its own stolen key as evidence, and keeps selling."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -5,8 +5,6 @@ would no longer test compatibility. Each directory has the files of a crashed de
 `expected.json` what the recording version read from them.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

@@ -5,8 +5,6 @@ It was recorded in a checkout of 0.1a, with the version of this file that is in 
     python -m tests.ondisk.old_books DIRECTORY
 """
 
-from __future__ import annotations
-
 import ssl
 import sys
 from pathlib import Path

@@ -1,12 +1,10 @@
 """Summarise a directory's stores independently of their format. The keys are fixed by `expected.json`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import asdict
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.certificate import parse_device_certificate, parse_venue_root
@@ -25,7 +23,7 @@ LEDGER: Final = "settlement.db"
 ROOT: Final = "root.pem"
 DEVICE: Final = "device.pem"
 
-Json: TypeAlias = "Mapping[str, Json] | Sequence[Json] | str | int | bool | None"
+type Json = Mapping[str, Json] | Sequence[Json] | str | int | bool | None
 
 
 def describe(directory: Path) -> dict[str, Json]:

@@ -1,7 +1,5 @@
 """A ledger of release 0.1a is rebuilt once, atomically and with a notice, when it is first opened."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """Stores written by earlier versions open with the same contents. Never regenerate the fixtures."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

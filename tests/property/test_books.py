@@ -3,8 +3,6 @@
 The oracle is the readers' wristband view. Losses are recomputed from the raw entries.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from functools import cache

@@ -1,7 +1,5 @@
 """The wristband view against its reference model: random histories, and small ones in every arrival order."""
 
-from __future__ import annotations
-
 import hashlib
 
 import pytest

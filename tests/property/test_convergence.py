@@ -3,8 +3,6 @@
 The oracle is the set of all written entries. A failure reports its seed, which `World(seed)` replays.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from itertools import pairwise
 from typing import Final

@@ -4,8 +4,6 @@ A register sells and restarts, and its entries arrive late and in chunks. The ne
 after any request. The fake server implements only idempotency keys, and its records are compared with the sales.
 """
 
-from __future__ import annotations
-
 import json
 import random
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Seeded fault simulation: the production agent and outbox deliver every sale to the mock API once, in order."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Selection of a register's latest fiscal acknowledgement, compared with a brute-force oracle."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

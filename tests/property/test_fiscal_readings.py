@@ -1,7 +1,5 @@
 """The independently written client and mock agree: the mock accepts every valid sale, with sum checks enabled."""
 
-from __future__ import annotations
-
 import json
 import random
 from dataclasses import replace

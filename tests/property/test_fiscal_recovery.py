@@ -1,7 +1,5 @@
 """The fiscal agent recovers from rejections, suspensions and lost state, and never declares a sale twice."""
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

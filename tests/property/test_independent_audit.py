@@ -3,8 +3,6 @@
 The oracle, `tools/audit/accounts/run.py`, was written from docs/spec/ and imports no production code.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The overlay graph becomes connected, stays connected and heals after partitions."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

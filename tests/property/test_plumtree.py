@@ -1,7 +1,5 @@
 """Plumtree delivers every entry while trees break and heal, and exactly once in a stable mesh."""
 
-from __future__ import annotations
-
 from itertools import combinations
 from typing import Final
 

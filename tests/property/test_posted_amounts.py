@@ -3,8 +3,6 @@
 Several devices export different parts of a history, and some then fail permanently.
 """
 
-from __future__ import annotations
-
 import random
 import tempfile
 from collections import Counter

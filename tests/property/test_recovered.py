@@ -4,8 +4,6 @@ An honest history loses log suffixes, inner ranges or whole logs. Recovery must 
 seen again, and must infer nothing else.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reimbursements and reissues give the same result in every arrival order."""
 
-from __future__ import annotations
-
 import hashlib
 from itertools import permutations
 

@@ -4,8 +4,6 @@ The oracle does not use the views. It follows `prev` back from each cutoff throu
 ones to the reference model in `card_evenings.py`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import tempfile
 from collections import defaultdict

@@ -3,8 +3,6 @@
 The oracle lists the buyer of every unit in order. Units beyond the delivered quantity are oversold.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

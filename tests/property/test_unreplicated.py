@@ -1,7 +1,5 @@
 """Unreplicated amounts and their acknowledgements, compared with a reference model."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

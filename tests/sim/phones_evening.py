@@ -5,8 +5,6 @@
     python -m tests.sim.phones_evening 1 4        # seeds 1 to 4 of phones-only, in parallel
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Sequence
 from dataclasses import astuple, dataclass, field

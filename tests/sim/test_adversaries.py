@@ -1,7 +1,5 @@
 """Each kind of adversary in isolation: the invariants hold, and the defence against it takes effect."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The simulated checkout restores its last sale after a restart and expires abandoned orders, like the real one."""
 
-from __future__ import annotations
-
 from mesh.core.kinds import Operation
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario

@@ -4,8 +4,6 @@ The simulation includes sales, a double spend, couriers and a ledger. It runs on
 its final state in a forked process. Mutation tests cover whether product bugs trigger the checkers.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -13,7 +11,7 @@ import sys
 import traceback
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 
@@ -393,7 +391,7 @@ BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
 
 # -- Running the checkers ----------------------------------------------------------------------------------------------
 
-Findings: TypeAlias = list[list[str]]
+type Findings = list[list[str]]
 """The invariant name and message of each violation."""
 UNBROKEN: Final = "unbroken"
 

@@ -1,7 +1,5 @@
 """A scenario and a seed determine a run, regardless of process, hash seed, tracing and earlier runs."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

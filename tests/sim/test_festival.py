@@ -4,8 +4,6 @@ It takes about an hour and several gigabytes, so it runs in `make soak`. `make t
 zones, with a tenth of their readers.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

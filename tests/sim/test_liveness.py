@@ -1,7 +1,5 @@
 """The venue keeps settling after every operator action, and the liveness check notices when it does not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

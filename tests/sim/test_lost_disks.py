@@ -1,7 +1,5 @@
 """Recovery reports for readers lost in courier-only zones, compared with the contents of the lost disks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Final

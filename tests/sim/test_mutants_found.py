@@ -3,8 +3,6 @@
 `make mutants` runs all of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Phones deliver every entry between disconnected zones, within the time that `tapmesh plan` predicts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from operator import le
 from typing import Final
@@ -69,7 +67,7 @@ def test_no_tap_comes_later_to_the_gateway_than_the_plan_computes_for_the_same_w
     assert len(found.later) == found.outcome.paid
     assert len(found.simulated.refused) == found.outcome.conflicts > 3
     assert -5 * CONTACT_SETUP_S < min(found.later) <= max(found.later) <= 0
-    assert all(map(le, found.simulated.refused, found.predicted.refused))
+    assert all(map(le, found.simulated.refused, found.predicted.refused, strict=True))
     assert all(
         measured.p99 <= plan.p99
         for measured, plan in zip(found.simulated.figures, planned(scenario).figures, strict=True)

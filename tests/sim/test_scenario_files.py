@@ -1,7 +1,5 @@
 """Scenario files: TOML round trips, error messages and completeness of the documentation."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import fields
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Seeds of the packaged scenarios violate no invariant. Regression seeds are listed in failed_seeds.toml."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Sequence
 from dataclasses import replace

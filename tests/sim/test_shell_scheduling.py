@@ -3,8 +3,6 @@
 Trio keeps the tasks of a cancel scope or nursery in sets, so their wake-up order normally depends on memory addresses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Protocol

@@ -3,8 +3,6 @@
 `python -m tests.simulators.shell SEED [RULES]` replays a seed with its trace.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """A shrunk scenario still fails and is locally minimal."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The `tapmesh sim` command: single runs, sweeps, traces, JSON, shrinking and error messages."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The simulator exercises every wristband operation without violating an invariant."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

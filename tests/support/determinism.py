@@ -9,17 +9,12 @@ fails if a trio release changes their behaviour. The program under test must not
 threads, or depend on set iteration order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 import trio
 import trio.testing
 from trio._core import _run
-
-_Result = TypeVar("_Result")
 
 
 @contextmanager
@@ -35,7 +30,7 @@ def deterministic_scheduling(seed: int) -> Iterator[None]:
         _run._r.setstate(state)
 
 
-def run_deterministically(work: Callable[[], Awaitable[_Result]], *, seed: int) -> _Result:
+def run_deterministically[Result](work: Callable[[], Awaitable[Result]], *, seed: int) -> Result:
     """Run `work` to its end on a clock that jumps to the next deadline whenever every task waits."""
     with deterministic_scheduling(seed):
         return trio.run(work, clock=trio.testing.MockClock(autojump_threshold=0))

@@ -11,8 +11,6 @@ The same names give the same keys, entries and ids in every run::
     band.sell(bar_log, 650)
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from copy import copy

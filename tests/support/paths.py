@@ -1,7 +1,5 @@
 """The root of the source tree."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

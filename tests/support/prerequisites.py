@@ -1,7 +1,5 @@
 """Skips a test whose system prerequisite is missing, or fails it in CI."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A short scenario for tests of the venue simulator."""
 
-from __future__ import annotations
-
 from typing import Final
 
 SHORT: Final = """

@@ -1,7 +1,5 @@
 """Fixtures for process cleanup and private networks."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """The DHCP, DNS and hostapd configuration in deploy/access-point, run with the real daemons."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The files in deploy/prometheus, checked by `promtool` and against the metrics that the programs define."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from importlib import import_module

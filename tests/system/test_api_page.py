@@ -1,7 +1,5 @@
 """The shop API works as the manual prints it, and so do the library's examples in the previous release's manual."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 import subprocess

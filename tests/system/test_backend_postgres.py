@@ -1,7 +1,5 @@
 """The PostgreSQL backend against a real server that crashes, stalls or denies access."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """End-to-end webhook delivery from gateways and readers to the example receiver in docs/administration/backends.md."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections import Counter

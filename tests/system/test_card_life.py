@@ -1,7 +1,5 @@
 """A wristband's life cycle at a real reader: void, refund, reissue and payout."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The card terminal client against the simulator: a card is charged once, or the outcome is reported as unknown."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Staff resolve an unknown card result on a real register, by typing and on the touch screen."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The cash rounding setting and top-ups by bank card, through the real programs and the page."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path

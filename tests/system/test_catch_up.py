@@ -1,7 +1,5 @@
 """A spare reader that is far behind says so, and sells within the offline limits meanwhile. Real programs."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack
 from pathlib import Path

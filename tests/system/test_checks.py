@@ -1,7 +1,5 @@
 """A wristband past its offline limit, with the real programs: reader, gateway and settlement service over loopback."""
 
-from __future__ import annotations
-
 import json
 import signal
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """A reader with an unwritable disk shows CLOSED and the reason, and starts again once it can write."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

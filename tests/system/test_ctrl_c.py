@@ -1,7 +1,5 @@
 """Ctrl-C stops a command with many tasks without a traceback."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -3,8 +3,6 @@
 A run starts many programs, so each mode runs once, and its test also checks the options that all modes share.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Discovery: real multicast DNS on the loopback interface."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from contextlib import closing

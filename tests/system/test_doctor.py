@@ -1,7 +1,5 @@
 """`tapmesh doctor`: READY, or what is missing and what to do, on real devices."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """`tapmesh fiscal` end to end: the real agent and ledger against the mock API on loopback."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """A courier carries an offline French register's sales out, and its fiscal acknowledgements back."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack, closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The metrics port of the fiscal agent, against the mock API."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.fiscal.processes import world

@@ -1,7 +1,5 @@
 """The commands in docs/administration/fiscal.md, run against the mock API, and validation of French price lists."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """The mock fiscal API as a process: HTTP responses and fault injection on loopback."""
 
-from __future__ import annotations
-
 import http.client
 import json
 from collections.abc import Iterator

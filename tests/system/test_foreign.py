@@ -1,7 +1,5 @@
 """Discovery on a network shared with an independent mDNS client and with another venue."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path

@@ -3,8 +3,6 @@
 At the end, the ledger must reconcile top-ups with sales, remaining balances and attributed fraud losses.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """The hardware test as the manual runs it without hardware: the real programs, over nfcpy."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.processes.commands import READER, WRISTBAND

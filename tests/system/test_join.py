@@ -1,7 +1,5 @@
 """Enrolment by join code, with real processes and interruptions at every step."""
 
-from __future__ import annotations
-
 import json
 import re
 import stat

@@ -3,8 +3,6 @@
 Each has its own network namespace, and finds its peers only by multicast.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Times and levels in the output of a real program, for each kind of destination."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

@@ -1,7 +1,5 @@
 """`tapmesh log verify` reports each fault, attributes it to the file or the author, and continues."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

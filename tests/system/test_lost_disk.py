@@ -1,7 +1,5 @@
 """A bar that lost its disk is enrolled again under its name, and recovers its logs from replicas."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

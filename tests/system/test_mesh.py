@@ -1,7 +1,5 @@
 """Discovery, replication and crash recovery between real node processes."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Nodes without a network, with a wrong clock or with a damaged store."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable
 from pathlib import Path

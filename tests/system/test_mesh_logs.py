@@ -1,7 +1,5 @@
 """`tapmesh log` on running devices and damaged stores."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

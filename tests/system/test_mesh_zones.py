@@ -1,7 +1,5 @@
 """Zones on one machine: they sync directly, or through a courier if they are kept separate."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The metrics port of the mesh programs and the dashboard, as real processes. `promtool` checks their output."""
 
-from __future__ import annotations
-
 import json
 import socket
 import threading

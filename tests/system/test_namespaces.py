@@ -5,8 +5,6 @@ a time has an address and is up: its phone leaves one access point and joins the
 enrolment and the zone's name; devices find each other by multicast over the cable.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import subprocess

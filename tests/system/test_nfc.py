@@ -1,7 +1,5 @@
 """Emulated wristbands through the real NFC stack: reads, writes, torn writes and loopback binding."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """A whole reader as a process: orders by standard input, wristbands over NFC, its store on disk; and kill -9."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from pathlib import Path

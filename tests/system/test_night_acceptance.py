@@ -1,7 +1,5 @@
 """A troubled night with six real readers, from the dashboard's first screen to the complete archive."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Malformed requests to any listening port end only their own connection."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import random

@@ -1,7 +1,5 @@
 """Devices of each released version work beside those of this one, in a venue that the released version created."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from contextlib import ExitStack, closing

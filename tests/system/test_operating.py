@@ -5,8 +5,6 @@ A block's info string gives its type: `sh MACHINE` runs to completion, `sh MACHI
 directories. Its machines join by hand; test_quick_start.py covers `board setup`.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """PC/SC through the real pcscd and its virtual reader, with emulated wristbands."""
 
-from __future__ import annotations
-
 import json
 import signal
 from contextlib import closing

@@ -4,8 +4,6 @@ Each zone is a separate network with its access point at 192.168.84.1. Loopback 
 treat it as a secure context.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Devices whose log key is generated in a PKCS #11 token (SoftHSM) and never leaves it."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Tokens that identify Ed25519 by name instead of by OID, as the YubiHSM 2 does."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Receipt printer faults are reported, and never block the register."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """A real bar that may not credit wristbands: it refuses before the tap, and its deposits go back in cash."""
 
-from __future__ import annotations
-
 import csv
 
 import pytest

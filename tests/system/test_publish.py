@@ -1,7 +1,5 @@
 """`tapmesh venue publish` synchronises the office with running devices in both directions."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A real offline register: cash, cards and vouchers reconcile despite crashes."""
 
-from __future__ import annotations
-
 import re
 from contextlib import ExitStack
 from pathlib import Path

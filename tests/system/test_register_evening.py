@@ -5,8 +5,6 @@ fails and a register crashes. Drawers, receipts, cards, wristbands, the ledger a
 the expected totals.
 """
 
-from __future__ import annotations
-
 import csv
 import json
 import random

@@ -1,7 +1,5 @@
 """Revocation of running devices, with real office commands and a settlement service."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack
 from pathlib import Path

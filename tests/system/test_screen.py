@@ -1,7 +1,5 @@
 """A real reader operated through its screen, in a browser or a terminal."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import pty

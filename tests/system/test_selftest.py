@@ -3,8 +3,6 @@
 The network cable is a proxy that drops data when unplugged, and a power cut is `kill -9`.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import socket

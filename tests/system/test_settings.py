@@ -1,7 +1,5 @@
 """Settings from flags, the environment and files; shell completion; help texts."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

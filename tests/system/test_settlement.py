@@ -1,7 +1,5 @@
 """The settlement service and gateways as real processes, with mutual TLS over loopback."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import ssl

@@ -1,7 +1,5 @@
 """The metrics port of a settlement service: on SQLite, and through a takeover and outages on PostgreSQL."""
 
-from __future__ import annotations
-
 import shutil
 
 import psycopg

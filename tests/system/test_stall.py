@@ -5,8 +5,6 @@ A block's info string gives its type: `sh` runs to completion, `sh running` is t
 /media/stick.
 """
 
-from __future__ import annotations
-
 import csv
 import json
 import os

@@ -1,7 +1,5 @@
 """`tapmesh status` on running and stopped devices: unreplicated transactions and replica holders."""
 
-from __future__ import annotations
-
 import json
 import signal
 from importlib.metadata import version

@@ -1,7 +1,5 @@
 """Stock from delivery to overselling, with real commands, the settlement service and an online shop."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The till's page offers buttons to resolve a cloned wristband, and to return to selling."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path

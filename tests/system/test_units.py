@@ -1,7 +1,5 @@
 """The systemd units: they are valid, they confine what they run, and what they run is a command that exists."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 from collections.abc import Callable

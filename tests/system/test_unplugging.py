@@ -1,7 +1,5 @@
 """The real reader program with a PN532 on a pseudo-terminal that is unplugged and plugged in again."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A venue with one bar, for the scenarios of the tap."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.register.checkout import Counter, World

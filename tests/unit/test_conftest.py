@@ -1,7 +1,5 @@
 """Tests that need a program of the system skip where people work and fail where a skip would be a lost proof."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The documentation matches the tree: generated tables are current, and links and paths exist."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The committed mutants apply to this tree and name existing tests. `make mutants` runs them."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from dataclasses import replace

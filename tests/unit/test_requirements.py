@@ -1,7 +1,5 @@
 """Tracing requirements to their tests and measurements."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

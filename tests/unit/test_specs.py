@@ -1,7 +1,5 @@
 """The numbers in the specifications are the bounds of the code, and every vector file they name is there."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Test vectors for online check requests and responses (check.json)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

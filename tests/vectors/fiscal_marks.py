@@ -1,7 +1,5 @@
 """Test vectors for fiscal acknowledgements (fiscal_mark.json)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

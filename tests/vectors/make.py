@@ -4,8 +4,6 @@ The vectors serve independent implementations and expose accidental format chang
 Bytes are hexadecimal. Each invalid vector names tapmesh's error; other implementations must reject it with any error.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test vectors for the encrypted chunks that phones carry (parcel.json)."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Test vectors for revocation statements (revocation.json)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Test vectors for tap bodies (tap.json): each operation, and invalid taps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

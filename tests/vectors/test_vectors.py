@@ -1,7 +1,5 @@
 """The committed vectors match their generator, and the code accepts or rejects each as specified."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import subprocess

@@ -1,7 +1,5 @@
 """The reference of commands, from their `--help`: an index with the common options, and a page for each group."""
 
-from __future__ import annotations
-
 import inspect
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator

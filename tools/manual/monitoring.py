@@ -1,7 +1,5 @@
 """The reference of metrics, from their definitions, and of alerts, from the Prometheus rules."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from importlib import import_module

@@ -4,8 +4,6 @@ The navigation comes from the index pages, which are called README.md: each page
 there becomes its child. The main index's last section is for contributors, and the search leaves its pages out.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shutil

@@ -1,7 +1,5 @@
 """`make reference`: write docs/reference from the code. The pages are committed, and a test keeps them current."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Final

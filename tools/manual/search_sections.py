@@ -1,7 +1,5 @@
 """A Sphinx extension that adds the text of each section to the search index, for search_scorer.js."""
 
-from __future__ import annotations
-
 import json
 import textwrap
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The reference of venue settings, limits and device settings, from their declarations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`make docs`: build the manual's site in build/manual. A broken link, like any other warning, fails the build."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

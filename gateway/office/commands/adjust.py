@@ -1,7 +1,5 @@
 """`tapmesh adjust`: post missing taps, record payments by hand, correct amounts and expire balances."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`tapmesh venue approvals` and `tapmesh venue release`: money that is reserved for unfinished orders."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path

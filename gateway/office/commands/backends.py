@@ -1,7 +1,5 @@
 """`tapmesh venue retry-backend` and `tapmesh venue remove-backend`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

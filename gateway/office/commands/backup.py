@@ -1,7 +1,5 @@
 """`tapmesh venue backup`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """`tapmesh venue bars`: named groups of registers."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """`tapmesh cases`: find wristbands, and list, show, export, verify and resolve double spends."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`tapmesh catalogue`: publish and show the price list."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Any

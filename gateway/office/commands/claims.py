@@ -1,7 +1,5 @@
 """The `tapmesh payouts` commands that collect, list, decide and erase claims."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Enrolment by join code: `tapmesh venue enrol --from`, `welcome`, `codes` and `root`."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """`tapmesh exposure`: an upper bound on the loss from cloned wristbands or a stolen device."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 Anybody with the page can use its unused codes, so callers must write it with mode 0600.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from html import escape
 from typing import Final

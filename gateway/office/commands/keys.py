@@ -1,7 +1,5 @@
 """`tapmesh venue keys`: turn keyed wristbands on and off, and rotate their key."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`tapmesh venue limits`: offline limits for wristbands, and caps for tills (top-up stations)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

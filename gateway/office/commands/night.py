@@ -1,7 +1,5 @@
 """`tapmesh night`: any device's report and archive commands, with the office's decisions."""
 
-from __future__ import annotations
-
 import sys
 from pkgutil import resolve_name
 from typing import Final

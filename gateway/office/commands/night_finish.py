@@ -1,7 +1,5 @@
 """`tapmesh night finish`: the Closing page's preview and steps."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """`tapmesh night write-off`, `close-for` and `end-event`: a manager's decisions about nights."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`tapmesh payouts`: sign payout runs, export their bank files, and record what became of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from pathlib import Path

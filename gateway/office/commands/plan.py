@@ -1,7 +1,5 @@
 """`tapmesh plan`: estimate clone detection time and settlement delay for a venue layout."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`tapmesh payouts codes`: the codes that a supplier has printed on the wristbands."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

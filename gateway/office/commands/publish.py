@@ -4,8 +4,6 @@ The office records its changes in the log of its manager device. Publishing runs
 office that was restored from a backup recover the enrolments and revocations that it has lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import dataclass, field

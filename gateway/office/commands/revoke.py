@@ -3,8 +3,6 @@
 A revocation has a cutoff (`--cut`): the moment in the device's history up to which its entries stay valid.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import datetime

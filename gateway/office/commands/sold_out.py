@@ -1,7 +1,5 @@
 """`tapmesh catalogue sold-out`: stop selling a product without removing it."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Any

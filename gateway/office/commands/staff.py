@@ -1,7 +1,5 @@
 """`tapmesh staff`: publish and show the list of cashiers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

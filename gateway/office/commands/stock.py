@@ -1,7 +1,5 @@
 """`tapmesh stock`: record deliveries to bars and stock counts."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """`tapmesh tickets`: credit that guests bought with their tickets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path

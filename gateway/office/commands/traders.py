@@ -1,7 +1,5 @@
 """`tapmesh traders`: assign bars to traders, record payments, and issue and verify statements."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from datetime import datetime
@@ -244,11 +242,11 @@ def statement(
         presentation = Presentation(load_catalogue(texts), texts if texts in LANGUAGES else "", decimal_comma)
         issues = await actions.issue_statements(office, names, night, out, presentation)
         if as_json:
-            rows = (
-                text.statement_fields(one.statement) | {"is_new": one.is_new, "evidence": f"{out / one.stem}.zip"}
+            rows = [
+                {**text.statement_fields(one.statement), "is_new": one.is_new, "evidence": f"{out / one.stem}.zip"}
                 for one in issues
-            )
-            print_json({"statements": list(rows)})
+            ]
+            print_json({"statements": rows})
             return []
         advice = f"The files are in {out}. Give each trader only its own three, and the venue's certificate."
         return [*text.issue_lines(issues), advice]

@@ -1,7 +1,5 @@
 """`tapmesh venue`: commands for the office, the administration host that has the venue's root key."""
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 from pathlib import Path

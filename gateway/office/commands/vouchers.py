@@ -1,7 +1,5 @@
 """`tapmesh venue vouchers`: generate the numbers for paper vouchers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

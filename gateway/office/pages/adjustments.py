@@ -1,7 +1,5 @@
 """Post missing taps, record payments by hand and corrections, and expire balances."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Backends: what each lacks, its rejected events, and the buttons to retry or remove it."""
 
-from __future__ import annotations
-
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from mesh.office.backends import remove_backend, retry_backend
 from mesh.payments.formats.currency import Currency

@@ -1,7 +1,5 @@
 """Block a lost wristband from its page, and undo that."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from gateway.office.handlers import Done, Routes, Submission

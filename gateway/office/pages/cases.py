@@ -1,7 +1,5 @@
 """Find wristbands, and inspect and resolve double spends. The templates show the documents of `tapmesh cases`."""
 
-from __future__ import annotations
-
 import heapq
 from functools import partial
 from pathlib import Path

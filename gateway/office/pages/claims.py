@@ -1,7 +1,5 @@
 """Claims and printed codes. Claims are decrypted only by actions, because that takes seconds at a large event."""
 
-from __future__ import annotations
-
 from collections import Counter
 from datetime import datetime, time
 from typing import Final

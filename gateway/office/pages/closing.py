@@ -1,7 +1,5 @@
 """The list of the closing's steps, and those that concern nights: write-offs, archives and the end of the event."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Final

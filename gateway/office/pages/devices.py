@@ -1,7 +1,5 @@
 """Devices: join codes, a page for each device, replacement, retirement and revocation."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from functools import partial

@@ -1,7 +1,5 @@
 """Archives, statements and bank files. They are kept in the event directory, and can be downloaded again."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Prices and lists: products and staff, and the stock that is left."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The closing's one preview: a step of its own, and the first step of each action that pays or finalises money."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

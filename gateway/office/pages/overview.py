@@ -1,7 +1,5 @@
 """Overview: how much has been sold tonight, what needs action, and whether every zone reaches the ledger."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

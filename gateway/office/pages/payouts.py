@@ -1,7 +1,5 @@
 """The page of the guest payouts, and its actions on runs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import date, datetime

@@ -1,7 +1,5 @@
 """Refund a purchase from its row in a wristband's history."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from gateway.office.handlers import Done, Routes, Submission

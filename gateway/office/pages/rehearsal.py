@@ -1,7 +1,5 @@
 """Starting and stopping a rehearsal."""
 
-from __future__ import annotations
-
 import trio
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit

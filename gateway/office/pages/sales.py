@@ -1,7 +1,5 @@
 """The figures and CSV files of `tapmesh settlement takings`, and the Z reports of `tapmesh report`."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from functools import partial

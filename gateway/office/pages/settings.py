@@ -1,7 +1,5 @@
 """Settings: limits with the exposure that follows from them, and the rest of the venue configuration."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Creating the event, restoring it or opening the last one, and its backup."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Deliveries and stock counts."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

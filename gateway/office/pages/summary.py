@@ -1,7 +1,5 @@
 """The balances and the export of `tapmesh settlement journal`, from the office's replica."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Final

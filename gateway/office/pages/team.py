@@ -1,7 +1,5 @@
 """Pairing and removing the team's browsers, and the list of changes."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from urllib.parse import urlsplit

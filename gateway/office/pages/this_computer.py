@@ -1,7 +1,5 @@
 """Making the office's computer the ledger or a register, and resuming both after a restore."""
 
-from __future__ import annotations
-
 from itertools import chain, count
 from pathlib import Path
 from typing import Final

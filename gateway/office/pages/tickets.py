@@ -1,7 +1,5 @@
 """Ticket credit: importing the shop's list, its books, duplicates and the export for refunds."""
 
-from __future__ import annotations
-
 import secrets
 from functools import partial
 from itertools import islice

@@ -1,12 +1,10 @@
 """Traders: their bars and commissions, payments, and statements."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -29,13 +27,12 @@ from mesh.payments.views.reports.labels import register_labels
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.translations import LANGUAGES, load_catalogue
 
-_Result = TypeVar("_Result")
 _STATEMENTS: Final = "statements"
 
 routes = Routes()
 
 
-def _at_office(form: Submission, work: Callable[[TraderOffice], Awaitable[_Result]]) -> _Result:
+def _at_office[Result](form: Submission, work: Callable[[TraderOffice], Awaitable[Result]]) -> Result:
     return trio.run(at_office, form.venue, work)[0]
 
 

@@ -1,7 +1,5 @@
 """Paper vouchers: creating a batch, and its sheet of slips."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import trio

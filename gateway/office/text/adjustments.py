@@ -1,7 +1,5 @@
 """Adjustments as tables, text and JSON. Totals cover all of them, also when a list is shortened."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """What the bank did with a run, as text: rejected files, returns, debits and corrections."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -1,10 +1,8 @@
 """The text output of `tapmesh cases`, rendered from its JSON documents."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import zip_longest
-from typing import Final, TypeAlias
+from typing import Final
 
 from gateway.office.text.cases_json import Fields, tap_fields
 from gateway.office.text.charges import charge_lines, replacement_lines
@@ -23,7 +21,7 @@ from mesh.payments.views.wristbands.charges import ChargeDraft
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.risk import Risk
 
-_Money: TypeAlias = Callable[[int], str]
+type _Money = Callable[[int], str]
 _BRANCHES_PER_ROW: Final = 3
 _LATER_TAPS_SHOWN_MAX: Final = 10
 _ID_DIGITS: Final = 16

@@ -1,7 +1,5 @@
 """The JSON documents of `tapmesh cases find` and `history`."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from contextlib import suppress
 from dataclasses import replace

@@ -1,10 +1,8 @@
 """The JSON documents of `tapmesh cases` (docs/spec/cases.md). The text output is rendered from them too."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from gateway.office.text.charges import charge_fields, replacement_fields
 from mesh.core.certificate import DeviceCertificate
@@ -44,7 +42,7 @@ from mesh.payments.views.wristbands.risk import SPENDING
 from mesh.payments.views.wristbands.statement import AccountStatement, wristband_statement
 from mesh.payments.views.wristbands.terms import balance_terms
 
-Fields: TypeAlias = dict[str, Any]
+type Fields = dict[str, Any]
 _NO_ORDER: Final[Fields] = {"products": "", "is_top_up_correction": False}
 
 

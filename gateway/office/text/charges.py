@@ -1,7 +1,5 @@
 """The part of `tapmesh cases` about replaced wristbands: its JSON (docs/spec/cases.md) and its text."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The checks of a run's claims, as text and JSON. They show the last digits of an account, and no name."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Claims and printed codes, as JSON documents and as text. Bank details appear only where they are asked for."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The closing's preview as totals, text and JSON."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """An erasure of claims, as its preview and as its result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

@@ -1,10 +1,8 @@
 """A guest's statement (:mod:`.views.wristbands.terms`) as JSON, and its wording for the terminal and the pages."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from gateway.office.text.cases_json import Fields
 from gateway.office.text.payouts import remedy_for
@@ -28,7 +26,7 @@ from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.payments.views.wristbands.replacements import current_replacements, with_predecessors
 from mesh.payments.views.wristbands.terms import Term
 
-_Money: TypeAlias = Callable[[int], str]
+type _Money = Callable[[int], str]
 
 _POSTED_LABELS: Final = {
     **{activity.name.lower(): label for activity, label in ACTIVITY_LABELS.items()},

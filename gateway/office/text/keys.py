@@ -1,7 +1,5 @@
 """The office's text about keyed wristbands, for `tapmesh venue keys`, `show` and `revoke`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Sentences and table rows about prices, staff and stock."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 

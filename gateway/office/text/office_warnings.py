@@ -1,7 +1,5 @@
 """Warnings printed by office commands: conflicting edits, amounts too large for a chip, and unreached devices."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final

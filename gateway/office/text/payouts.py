@@ -1,7 +1,5 @@
 """Payout runs and their bank files, as JSON documents and as text."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
@@ -309,5 +307,5 @@ def wristband_fields(wristband: bytes) -> Document:
 def local_time(time_ms: int) -> str:
     try:
         return datetime.fromtimestamp(time_ms / 1000).astimezone().strftime("%Y-%m-%d %H:%M")
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return "unknown"

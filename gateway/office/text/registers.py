@@ -1,7 +1,5 @@
 """What a register really offers, for commands and pages."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.office.register_status import RegisterStatus

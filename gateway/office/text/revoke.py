@@ -1,10 +1,8 @@
 """The text of `tapmesh venue revoke`: the list of a device's entries, and the preview of a cutoff."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.kinds import SELLING, Kind, Operation
 from mesh.core.text import format_count, format_list
@@ -32,7 +30,7 @@ from mesh.payments.views.membership.returns import may_have_mac_key
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
 
-_Money: TypeAlias = Callable[[int], str]
+type _Money = Callable[[int], str]
 _ROWS_AROUND: Final = 10
 _ITEMS_SHOWN_MAX: Final = 10
 _KIND_NAMES: Final[dict[int, str]] = {

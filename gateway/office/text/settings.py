@@ -1,7 +1,5 @@
 """The venue configuration as text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from gateway.office.text.keys import describe_setting

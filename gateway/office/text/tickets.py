@@ -1,7 +1,5 @@
 """The texts about ticket credit that commands and pages share."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any, Final

@@ -10,11 +10,9 @@ An overdraft is a loss, or in suspense while entries are missing. Later entries 
 classified only when totals are requested.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from gateway.settlement.accounting import ledger
 from gateway.settlement.accounting.authorisation import tap_minor_max
@@ -34,7 +32,7 @@ from mesh.payments.views.wristbands.account import ReimbursementClaim, Wristband
 from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.claims import has_adjustment, signed_adjustments
 
-PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
+type PostedCallback = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
 """Receives the new independent taps by wristband, and the wristbands that were recomputed."""
 _COLUMN: Final = {account: column for column, account in enumerate(SUMMED_ACCOUNTS)}
 _LIABILITY_COLUMN: Final = _COLUMN[ledger.Account.CARD_LIABILITY]

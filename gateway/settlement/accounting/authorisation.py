@@ -21,8 +21,6 @@ Missing information causes no refusal, except after a payment by hand or an expi
 ledger's contents, so it is repeatable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple

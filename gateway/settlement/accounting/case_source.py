@@ -1,7 +1,5 @@
 """A ledger as a `mesh.payments.views.wristbands.cases.CaseSource`. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Read-only queries for the end-of-night report: caps, losses, reimbursements and reused vouchers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from gateway.settlement.accounting.accounts import WristbandAccounts

@@ -1,7 +1,5 @@
 """The cash drawers of all registers, and their JSON fields. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 

@@ -3,8 +3,6 @@
 The entries are folded into the same views as on a device, so that both use one definition of a complete night.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property

@@ -10,8 +10,6 @@
 * An invalid batch is refused without affecting the rest of the upload.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress

@@ -27,14 +27,12 @@ code that readers use: `mesh.payments.entries.tap_validation` and `mesh.payments
 identifies the common case in which a new tap can be posted incrementally.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation
@@ -104,7 +102,7 @@ _SELF_CONTAINED_OPERATIONS: Final = frozenset(int(operation) for operation in Op
 """Operations that refer to no other tap or wristband."""
 _FINGERPRINT_PART_BYTES: Final = 4
 
-PostingLines: TypeAlias = dict[tuple[bytes, Account], int]
+type PostingLines = dict[tuple[bytes, Account], int]
 """Amounts in minor units, keyed by (16-byte entry id prefix, account)."""
 
 

@@ -1,7 +1,5 @@
 """Read-only queries about a ledger's wristbands, sales, stock and losses."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Validates and classifies a log's entries for the ledger. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Every change is written through to the open transaction. The index is discarded 
 and storage cannot diverge.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile

@@ -4,8 +4,6 @@ An adjustment has one amount for each account that it can change. All are posted
 to its change to the wristband. An entry that is not in effect has amounts of zero, which supersede earlier revisions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator
 from hashlib import sha256
 from typing import Final

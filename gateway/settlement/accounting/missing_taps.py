@@ -1,7 +1,5 @@
 """Sums the taps that only wristband records show (`views.wristbands.gap_search`) and no adjustment has posted."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from typing import Final

@@ -8,8 +8,6 @@ A granted approval (:mod:`.formats.approval`) is never decided again. It reserve
 it is released, which makes it SPENT.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The devices that the ledger is waiting for, and the gateways that it depends on. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

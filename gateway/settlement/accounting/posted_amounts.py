@@ -6,8 +6,6 @@ A loss is an overdraft with no gap in the history. A device with partial knowled
 wristband that could appear overdrawn gets a loss amount, even of zero, to supersede it (:func:`may_be_overdrawn`).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from enum import IntEnum

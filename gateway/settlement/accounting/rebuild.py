@@ -8,8 +8,6 @@ A rebuild is one transaction, so a power cut leaves either the old postings or t
 from the entries is preserved: the epoch, signature verification results and online check decisions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -3,8 +3,6 @@
 The rule is in `mesh.payments.views.wristbands.reissues`. This module supplies its inputs from the ledger.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 

@@ -1,7 +1,5 @@
 """The ledger as a replica of the mesh: lists the logs that changed, and reads entries for devices to download."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from gateway import download_api as api

@@ -1,7 +1,5 @@
 """Result types of `VenueLedger` queries. `card` is a wristband id, and `*_minor` amounts are in minor units."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

@@ -11,12 +11,9 @@ entries agree. The dependencies are:
 * For each of those entries: its aborts, and the evidence about its log's trust.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from gateway.settlement.accounting import ledger
 from mesh.core.kinds import Kind, Operation
@@ -27,7 +24,7 @@ from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.payouts import EntryPosition
 
-Evidence: TypeAlias = Transaction | ReimbursementClaim | ledger.AbortRow | EntryPosition
+type Evidence = Transaction | ReimbursementClaim | ledger.AbortRow | EntryPosition
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,11 +7,9 @@ taps are queried per log or wristband. Postings derive from the entries, and are
 and record hashes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import AbstractContextManager
-from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Final, NamedTuple, Protocol
 
 from gateway.settlement.accounting.authorisation import CheckRow
 from gateway.settlement.accounting.ledger import AbortRow, Account, PostingLines
@@ -156,21 +154,20 @@ class QuarantineRow(NamedTuple):
     reason: str
 
 
-CachedRow = TypeVar(
-    "CachedRow",
-    LogRow,
-    LogSizeRow,
-    HeadRow,
-    RevocationRow,
-    ForkedRow,
-    RefusedForkRow,
-    AbortRow,
-    ClaimRow,
-    CheckRow,
-    GenerationRow,
-    OrderRow,
+type CachedRow = (
+    LogRow
+    | LogSizeRow
+    | HeadRow
+    | RevocationRow
+    | ForkedRow
+    | RefusedForkRow
+    | AbortRow
+    | ClaimRow
+    | CheckRow
+    | GenerationRow
+    | OrderRow
 )
-WritableRow: TypeAlias = (
+type WritableRow = (
     LogRow
     | LogSizeRow
     | HeadRow
@@ -188,9 +185,9 @@ SUMMED_ACCOUNTS: Final = (Account.CARD_LIABILITY, Account.VENUE_SALES, Account.T
 """The accounts that valid taps post to."""
 
 
-WristbandSums: TypeAlias = tuple[bytes, list[int], bytes | None]
+type WristbandSums = tuple[bytes, list[int], bytes | None]
 """(wristband id, balances of `SUMMED_ACCOUNTS`, tap fingerprints). Zeros and None for a wristband stored as lines."""
-EntryRange: TypeAlias = tuple[int, int, int]
+type EntryRange = tuple[int, int, int]
 """(log, first seq, last seq)."""
 DERIVED_TABLES: Final = ("abort", "claim", "line", "sums", "conflict", "taken")
 """The SQL tables that a rebuild fills again, besides `tap`."""
@@ -239,7 +236,7 @@ class LedgerRows(Protocol):
         """Commit the block atomically and durably, or raise `StorageError`, after which the ledger is unusable."""
         ...
 
-    def held(self, kind: type[CachedRow]) -> list[CachedRow]:
+    def held[Row: CachedRow](self, kind: type[Row]) -> list[Row]:
         """Return all rows of one type. Logs and heads are sorted by number."""
         ...
 

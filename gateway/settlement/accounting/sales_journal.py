@@ -3,8 +3,6 @@
 The ledger decides which taps are posted, so that the wristband account of every bar matches its venue sales.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

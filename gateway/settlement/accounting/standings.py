@@ -1,7 +1,5 @@
 """Reads the standing of wristbands from the ledger's taps. The rule is in `mesh.payments.views.wristbands.outdated`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 

@@ -7,15 +7,12 @@ so rebuilds and backups preserve their rows.
 `mesh.payments.views.lists.stock` determines which sales are oversold, independently of arrival order.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import IntEnum
 from functools import cache
-from typing import TypeAlias
 
 from gateway.settlement.accounting.log_contents import classify_entries
 from gateway.settlement.accounting.logs import LedgerLogs
@@ -94,9 +91,9 @@ class ProductStock:
         return [(buyer, quantity) for (buyer, _), quantity in zip(self.line, self.lacked, strict=True) if quantity]
 
 
-MovementLookup: TypeAlias = Callable[[str, int], Iterable[StockMovement]]
+type MovementLookup = Callable[[str, int], Iterable[StockMovement]]
 """Returns the movements of a product at a register."""
-_Receipt: TypeAlias = tuple[str, int, int]
+type _Receipt = tuple[str, int, int]
 """(register, receipt number, quantity net of returns)."""
 
 

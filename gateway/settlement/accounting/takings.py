@@ -3,14 +3,12 @@
 Hours come from each device's own clock and are informational only.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
 from operator import attrgetter
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from gateway.settlement.accounting.results import DeviceSales
 from mesh.core.certificate import DeviceCertificate
@@ -44,7 +42,7 @@ _DATED_MS: Final = range(2**28, 2**44)
 """From 1970 to 2527, which every system can convert to local time."""
 
 
-BarHour: TypeAlias = tuple[int | None, int | None, str]
+type BarHour = tuple[int | None, int | None, str]
 """(serial, start of the hour or None for adjustments, bar or "" for a register on its own)."""
 
 

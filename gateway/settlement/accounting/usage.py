@@ -1,7 +1,5 @@
 """Quota usage in the ledger, and each device's share of the heads response."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Post entries to the ledger in transactions, and state what it has stored. Independent of the storage backend."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """The queue of stored entries whose signatures are not verified yet. An upload checks only each batch's last one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from gateway.settlement.accounting.ingest import BAD_SIGNATURE, LedgerIngest

@@ -1,7 +1,5 @@
 """A ledger as `mesh.payments.views.wristbands.witnesses.Wristbands`, for the rules that it shares with devices."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 

@@ -4,8 +4,6 @@ A device has one request answered at a time, and all queues are first in, first 
 much one of them sends. Uploads are limited separately, to bound memory: a slow upload never delays a poll.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

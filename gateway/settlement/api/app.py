@@ -4,8 +4,6 @@ On PostgreSQL several processes may run for one venue. One is active; the others
 connection at once. A process that loses its lease or the database drops its memory and becomes a standby.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The ledger's metrics of the event's backends, whoever delivers to them, from the figures of `tapmesh night`."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable

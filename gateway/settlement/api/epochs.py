@@ -4,8 +4,6 @@ An epoch identifies a ledger between two restores. The ledger cannot know that i
 evidence. Only the service's own signatures count as evidence: no other device can make it abandon an epoch.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from gateway.settlement.accounting.venue_ledger import VenueLedger

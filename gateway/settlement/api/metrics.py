@@ -1,7 +1,5 @@
 """The readiness and metrics of a settlement process, active or standby."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """The settlement service's listener: mutual TLS 1.3, one task per connection, and connection limits."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable
 from contextlib import nullcontext, suppress

@@ -21,8 +21,6 @@ Any unrevoked device of the venue may use them all, but a courier downloads only
 Errors are JSON ``{"error": message}``.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import time
@@ -31,7 +29,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from http import HTTPStatus
 from types import MappingProxyType
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -66,7 +64,6 @@ from mesh.payments.formats.succession import sign_succession
 from mesh.ports import EntrySigner, StatementSigner
 from mesh.web.http import CBOR, JSON, Request, Response
 
-_Result = TypeVar("_Result")
 _PREPARE_S: Final = 2.0
 
 
@@ -178,7 +175,7 @@ class SettlementService:
             elif not preparing.cancelled_caught:
                 await changed.wait()
 
-    async def read(self, query: Callable[[VenueLedger], _Result]) -> _Result:
+    async def read[Result](self, query: Callable[[VenueLedger], Result]) -> Result:
         """Run `query` in the ledger's thread, in turn with the requests of devices."""
         return await self._in_thread(lambda: query(self._ledger))
 
@@ -329,7 +326,7 @@ class SettlementService:
             for state in states
         )
 
-    async def _in_thread(self, work: Callable[[], _Result]) -> _Result:
+    async def _in_thread[Result](self, work: Callable[[], Result]) -> Result:
         result = await trio.to_thread.run_sync(work, limiter=self._limiter)
         self._check_lease()
         return result

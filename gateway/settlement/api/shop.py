@@ -8,8 +8,6 @@ contradict an earlier response. Responses are JSON, and are sent after the commi
 The token is sent in plain text, so the API listens on 127.0.0.1 only. A remote shop needs an HTTPS reverse proxy.
 """
 
-from __future__ import annotations
-
 import hmac
 import os
 import re

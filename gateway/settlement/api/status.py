@@ -1,7 +1,5 @@
 """`tapmesh status` for a settlement service, running or stopped. docs/spec/status.md lists the fields."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path

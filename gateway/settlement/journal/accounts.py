@@ -1,10 +1,8 @@
 """The chart of accounts, and the organiser's numbers for them. A colon precedes a subaccount: a VAT rate or trader."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.office.spreadsheets.grid import BadSheet, Note, ignore_note, quoted
 from mesh.office.spreadsheets.sheet import format_problems, read_sheet, suggestion
@@ -12,7 +10,7 @@ from mesh.office.spreadsheets.sheet import format_problems, read_sheet, suggesti
 NUMBERS_CSV_BYTES_MAX: Final = 64 * 1024
 NUMBER_COLUMNS: Final = ("account", "account code")
 
-AccountNumbers: TypeAlias = Mapping[str, tuple[str, str]]
+type AccountNumbers = Mapping[str, tuple[str, str]]
 """The name as it was typed and the number of each listed account, by its normalised name."""
 
 

@@ -1,7 +1,5 @@
 """`tapmesh settlement journal`: the organiser's books, from the ledger, a device or an archive."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """The organiser's journal while it is being built, and how a register's posting enters it. No I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple

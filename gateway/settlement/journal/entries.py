@@ -3,8 +3,6 @@
 No entry is a remainder. What the entries leave owed to guests can therefore be checked against the wristbands.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass

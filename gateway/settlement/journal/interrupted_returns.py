@@ -7,8 +7,6 @@ deposits. The guest is paid correctly, but the trader lacks 4.50.
 The net refund is no bound on the goods: with cups for 7.00 it would be 0.50. So the verdict calls the amount unknown.
 """
 
-from __future__ import annotations
-
 from gateway.settlement.journal.lost_devices import may_be_traders
 from gateway.settlement.reports.sellers import Sellers
 from mesh.core.certificate import DeviceCertificate

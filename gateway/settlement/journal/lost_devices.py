@@ -8,11 +8,9 @@ drawer is gone too, there is none. Refunds and wristband sales move no cash at a
 amounts are unknown, and at which devices.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
-from typing import Final, TypeAlias
+from typing import Final
 
 from gateway.settlement.journal.totals import TotalsCheck
 from gateway.settlement.reports.sellers import Sellers
@@ -39,7 +37,7 @@ UNSYNCED_LABELS: Final = {
 }
 
 
-UnknownAmounts: TypeAlias = Mapping[Unsynced, Sequence[DeviceCertificate]]
+type UnknownAmounts = Mapping[Unsynced, Sequence[DeviceCertificate]]
 
 
 def has_lost_till(lost: Iterable[LostDevice]) -> bool:

@@ -1,7 +1,5 @@
 """Read the journal's inputs from stored logs and the office's claims."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The journal as CSV rows, and its balances and verdict for the terminal and the office's page. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The cash and card totals that the treasurer received, against those of the logs (spec/journal.md, "Totals")."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -3,13 +3,11 @@
 With them, each trader's account equals the amount due of its statement (spec/journal.md, "Sellers").
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from gateway.settlement.accounting.takings import TakingsReport, local_date, place_adjustments
 from gateway.settlement.journal.accounts import Account
@@ -25,7 +23,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.sales.postings import Posting
 
-_BarNights: TypeAlias = dict[tuple[int, str], Figures]
+type _BarNights = dict[tuple[int, str], Figures]
 """A register's figures, by night and bar."""
 _NO_FIGURES: Final = Figures((), 0)
 

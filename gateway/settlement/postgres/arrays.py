@@ -3,8 +3,6 @@
 psycopg's own adaptation of lists inspects every element in Python, which would cost more than the rest of an upload.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Collection, Sequence
 from itertools import chain, repeat

@@ -4,13 +4,11 @@ Statements name the schema as ``{schema}``. No state outlives a transaction behi
 mode requires. The server's time limits are disabled, and :class:`StallDetector` ends a wait that makes no progress.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 import psycopg
 import trio
@@ -23,8 +21,7 @@ from gateway.upstreams.postgres_hosts import HostConnection
 from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.redaction import redact_address
 
-Row: TypeAlias = tuple[Any, ...]
-_Result = TypeVar("_Result")
+type Row = tuple[Any, ...]
 
 _DEFAULTS: Final = {
     "connect_timeout": "2",
@@ -146,7 +143,7 @@ class Session(InterruptibleConnection):
                 raise
             raise LoginRefused(f"{error}. Check the setting 'ledger'") from error
 
-    async def run(self, work: Callable[[], _Result], timeout_s: float) -> _Result:
+    async def run[Result](self, work: Callable[[], Result], timeout_s: float) -> Result:
         """Call `work`, which uses this session, in a thread. A timeout or cancellation closes the session."""
         try:
             with trio.fail_after(timeout_s):

@@ -1,7 +1,5 @@
 """The fiscal agent's access to a venue's schema."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, closing, contextmanager
 from functools import partial

@@ -5,8 +5,6 @@ up before another process can succeed it. Each request is one statement that nev
 process blocks nobody.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Loads a venue's ledger from PostgreSQL for writing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

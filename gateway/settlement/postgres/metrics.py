@@ -1,7 +1,5 @@
 """The replication of the ledger's database, read on a connection that opens at the first scrape."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -4,8 +4,6 @@ The tables grow by orders of magnitude between two runs of autovacuum, so no pla
 lookup probes an index once per key, and a report scans its tables without joining them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Entries that were read ahead, for ranges of seqs. No I/O."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Tries what a service does to become active, without changing the ledger or disturbing its writer."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from contextlib import closing

@@ -4,14 +4,12 @@ Writes are buffered until the commit, a full buffer, or a query that might read 
 rows of many keys at once. What they cache stays valid, because their session is a snapshot or the only writer.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cached_property, partial
 from itertools import count, islice, repeat
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from gateway.settlement.accounting import rows
 from gateway.settlement.accounting.authorisation import CheckRow
@@ -36,8 +34,6 @@ from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
 from mesh.payments.views.lists.stock import StockMovement
 from mesh.payments.views.wristbands.account import ConflictBranches
 from mesh.payments.views.wristbands.carry import has_reissue
-
-_Key = TypeVar("_Key")
 
 PAGE_KEYS: Final = 500
 """The number of wristbands or products whose rows are prefetched together."""
@@ -86,7 +82,7 @@ class PostgresRows:
             yield
             self._buffer.flush()
 
-    def held(self, kind: type[rows.CachedRow]) -> list[rows.CachedRow]:
+    def held[Held: rows.CachedRow](self, kind: type[Held]) -> list[Held]:
         table, order = _TABLES[kind]
         return [decode_row(kind, row) for row in self._run(f"SELECT * FROM {{schema}}.{table.name} ORDER BY {order}")]
 
@@ -275,7 +271,7 @@ class PostgresRows:
         return self._column(queries.UNEXPLAINED, but_for_record, int(but_for_operation), limit)
 
 
-def _pages(keys: Iterable[_Key]) -> Iterator[list[_Key]]:
+def _pages[Key](keys: Iterable[Key]) -> Iterator[list[Key]]:
     remaining = iter(keys)
     while page := list(islice(remaining, PAGE_KEYS)):
         yield page

@@ -1,7 +1,5 @@
 """Creates a venue's schema, and checks that an existing one is this venue's and of this version."""
 
-from __future__ import annotations
-
 import secrets
 from importlib.resources import files
 from typing import Final

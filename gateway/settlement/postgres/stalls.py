@@ -1,7 +1,5 @@
 """Distinguishes a slow statement from one that will never finish."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from contextlib import closing

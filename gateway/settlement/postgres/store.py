@@ -1,7 +1,5 @@
 """A device directory whose ledger is in PostgreSQL."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager
 from functools import partial

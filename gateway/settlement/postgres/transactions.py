@@ -5,8 +5,6 @@ therefore begins with a compare-and-set on the `store` row. This holds whatever 
 detects a database that was rolled back behind a connection pooler.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

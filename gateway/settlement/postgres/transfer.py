@@ -1,7 +1,5 @@
 """Copies a ledger's tables between PostgreSQL and a SQLite file, for backups and migrations."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 from contextlib import closing

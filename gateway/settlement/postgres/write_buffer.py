@@ -1,7 +1,5 @@
 """Collects a transaction's writes, and sends them in few statements."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass

@@ -1,13 +1,10 @@
 """Tables of amounts with a total, as the text reports print them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Mapping
-from typing import TypeAlias
 
 from mesh.payments.formatting.table import format_table
 
-MoneyFormat: TypeAlias = Callable[[int], str]
+type MoneyFormat = Callable[[int], str]
 """Formats an amount of minor units."""
 
 

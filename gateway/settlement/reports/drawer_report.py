@@ -1,7 +1,5 @@
 """The sections of `tapmesh settlement show` about cash drawers. No I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The sections of `tapmesh settlement show` about what went wrong. Each is empty if nothing did. No I/O."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence

@@ -5,8 +5,6 @@ then counts exactly, and no rule is broken, because a guest who lost a wristband
 comparison of cashiers shows it, so this is a report and not a warning.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

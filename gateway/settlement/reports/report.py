@@ -1,7 +1,5 @@
 """The JSON reports of `settlement show --json`, ``GET /v1/ledger`` and ``GET /v1/status`` (docs/spec/settlement.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The report of ``GET /v1/ledger``. It may read every sale, so a child process computes it from a snapshot."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

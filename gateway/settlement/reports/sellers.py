@@ -1,10 +1,8 @@
 """Sales and VAT by seller: the organiser, or a trader. No I/O."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from gateway.settlement.accounting.takings import TakingsReport
 from mesh.office.traders.book import TraderBook
@@ -46,7 +44,7 @@ class SellerItem(NamedTuple):
         return self.item.capitalize() + (", no VAT stated" if self.rate is None else f" at {rate_title(self.rate)}")
 
 
-SellerSales: TypeAlias = Mapping[SellerItem, SalesTotal]
+type SellerSales = Mapping[SellerItem, SalesTotal]
 
 
 class Sellers:

@@ -1,7 +1,5 @@
 """The text report of `tapmesh settlement show`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from types import MappingProxyType

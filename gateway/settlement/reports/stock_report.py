@@ -1,7 +1,5 @@
 """Formats stock levels as text, CSV rows and JSON. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, repeat
 from typing import Final

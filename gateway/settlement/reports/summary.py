@@ -1,7 +1,5 @@
 """The closing summary: where the money that guests paid in has gone (docs/spec/payouts.md)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass

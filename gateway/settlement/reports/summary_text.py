@@ -1,7 +1,5 @@
 """The closing summary's tables and sentences, for the terminal and the office's page. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import partial
 

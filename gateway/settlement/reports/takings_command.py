@@ -1,7 +1,5 @@
 """`tapmesh settlement takings`: the sales of the event or of one night, from the ledger, a device or an archive."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager

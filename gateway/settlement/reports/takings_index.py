@@ -6,8 +6,6 @@ count, that one register is read again, on another core if there are many. The f
 deleted at any time.
 """
 
-from __future__ import annotations
-
 import hashlib
 import time
 import zlib
@@ -18,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from functools import lru_cache, partial
 from itertools import chain, groupby
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import cbor2
 
@@ -56,11 +54,11 @@ _MINUTE_MS: Final = 60_000
 _HOUR_MS: Final = 60 * _MINUTE_MS
 _DESCRIBES_NEXT_ENTRY: Final = frozenset({*SUPPLEMENT_KINDS, Kind.ADJUSTMENT})
 
-_Unposted: TypeAlias = Mapping[bytes, Mapping[bytes, int]]
+type _Unposted = Mapping[bytes, Mapping[bytes, int]]
 """See :class:`mesh.payments.views.night.wristbands.WristbandFindings`."""
-_Batches: TypeAlias = Mapping[bytes, Sequence[EntryBatch]]
+type _Batches = Mapping[bytes, Sequence[EntryBatch]]
 """By log id, oldest log first."""
-_Line: TypeAlias = tuple[int, int, bytes, int, int | None, str]
+type _Line = tuple[int, int, bytes, int, int | None, str]
 """(night, account, price list, product, VAT rate, bar)."""
 
 
@@ -475,7 +473,7 @@ class TakingsIndex:
     def _load(self, serial: int) -> _Totals:
         try:
             return _Totals.decode((self._directory / str(serial)).read_bytes())
-        except (OSError, zlib.error, cbor2.CBORDecodeError, ValueError, TypeError):
+        except OSError, zlib.error, cbor2.CBORDecodeError, ValueError, TypeError:
             return _Totals()
 
     def _save(self, serial: int, totals: _Totals) -> None:

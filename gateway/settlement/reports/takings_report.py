@@ -1,7 +1,5 @@
 """Formats takings as text, CSV rows and JSON. No I/O."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
@@ -409,7 +407,7 @@ def start_of_hour(time_ms: int) -> int:
     """Round down to the local hour. The UTC offset may not be a whole number of hours."""
     try:
         moment = datetime.fromtimestamp(time_ms / 1000).astimezone()
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return time_ms  # Devices can sign times that are out of range.
     return int(moment.replace(minute=0, second=0, microsecond=0).timestamp()) * 1000
 

@@ -12,8 +12,6 @@ header distinguish the cases:
 | not WAL | present | a backup placed next to another ledger's WAL |
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

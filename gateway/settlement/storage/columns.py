@@ -1,9 +1,7 @@
 """The ledger's records as SQL rows. SQLite and PostgreSQL have their columns in the same order."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from gateway.settlement.accounting import rows
 from gateway.settlement.accounting.authorisation import CheckRow
@@ -11,8 +9,6 @@ from gateway.settlement.accounting.ledger import AbortRow
 from mesh.core.row_format import RowFormat
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.lists.stock import StockMovement
-
-_Record = TypeVar("_Record")
 
 _FORMATS: Final[tuple[RowFormat[Any], ...]] = (
     RowFormat(rows.LogRow, ("number", "log_id", "genesis", "contested_from", "entries", "changed")),
@@ -36,8 +32,8 @@ def encode_row(record: rows.WritableRow) -> tuple[Any, ...]:
     return _FORMAT_OF[type(record)].encode(record)
 
 
-def decode_row(kind: type[_Record], row: Sequence[Any]) -> _Record:
-    row_format: RowFormat[_Record] = _FORMAT_OF[kind]
+def decode_row[Record](kind: type[Record], row: Sequence[Any]) -> Record:
+    row_format: RowFormat[Record] = _FORMAT_OF[kind]
     return row_format.decode(row)
 
 

@@ -5,8 +5,6 @@ part of the ledger. Beside a SQLite ledger, ``contacts.json`` is replaced every 
 unreadable one counts as empty. On PostgreSQL the contacts are published with the lease.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -45,7 +43,7 @@ def read_contacts(directory: Path) -> dict[int, int]:
     try:
         data = read_file(directory / CONTACTS_FILE, bytes_max=_FILE_BYTES_MAX, meaning="the contacts")
         return decode_contacts(json.loads(data))
-    except (LocalError, OSError, ValueError, AttributeError, RecursionError):
+    except LocalError, OSError, ValueError, AttributeError, RecursionError:
         return {}
 
 

@@ -7,8 +7,6 @@ return rows that were never synced. A failed transaction raises :class:`StorageE
 A clean shutdown leaves WAL mode, so that `gateway.settlement.storage.backups` can detect a copy made without its WAL.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

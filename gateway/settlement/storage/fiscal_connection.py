@@ -4,8 +4,6 @@ There the fiscal acknowledgements (`mark` in the schema) are a separate file, cr
 another process and older versions must still be able to open the ledger.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, closing, contextmanager, nullcontext

@@ -1,7 +1,5 @@
 """The tables added since the ledger's first version, and their migration."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import apsw

@@ -1,7 +1,5 @@
 """The interface to the place where a settlement service keeps its ledger. `opening` selects the implementation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The settlement service and gateway of a generated festival, reduced to their acknowledgements."""
 
-from __future__ import annotations
-
 from gateway.forwarding.batch_schedule import BatchSchedule
 from mesh.bench.authors import Author, OpenLog
 from mesh.bench.festival.journal import Journal

@@ -1,7 +1,5 @@
 """Measures the end of a festival, from writing off its lost readers to the reports after its balances have expired."""
 
-from __future__ import annotations
-
 import json
 import time
 import timeit

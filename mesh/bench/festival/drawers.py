@@ -1,7 +1,5 @@
 """The floats and counts of the generated registers, with the totals that their Z reports sign."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass
 from typing import Final

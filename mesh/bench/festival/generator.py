@@ -3,8 +3,6 @@
 The seed fixes who buys what, where and when. Keys are new each time, because the office's own code creates them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 from random import Random

@@ -1,7 +1,5 @@
 """Measures the guest page under load, and the uploads to the ledger that it reads."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections import defaultdict

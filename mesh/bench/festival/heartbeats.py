@@ -1,7 +1,5 @@
 """The heartbeats of the generated devices, on the schedule of real ones."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Collection, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The generated festival's clock, and the single point through which all its entries are signed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from random import Random

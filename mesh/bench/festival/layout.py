@@ -1,7 +1,5 @@
 """The size of a generated festival, and the files in its directory."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Posts generated commits to the settlement service's real ledger, as a gateway's uploads would."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Measures what the rest of the venue costs a running reader: CPU time, disk writes, relay delay and slower taps."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -1,7 +1,5 @@
 """The entries that a running reader receives from the rest of the venue, signed in advance with their arrival times."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass

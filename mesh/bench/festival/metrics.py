@@ -1,7 +1,5 @@
 """Measures the cost of a scrape, and the taps of a reader that is scraped as often as has any effect."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from contextlib import closing

@@ -4,8 +4,6 @@ Each log arrives on one link, is relayed on a second, and is only announced on t
 reader's digests, so it starts no anti-entropy comparison.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Measures `tapmesh night`, and the taps of a reader whose dashboard is open."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from http.client import HTTPConnection
@@ -82,7 +80,8 @@ async def measure_dashboard(directory: FestivalDirectory) -> Figures:
 
 async def time_sales(reader: Reader, directory: FestivalDirectory) -> list[dict[str, float]]:
     """Return the durations of some sales to valid wristbands, in microseconds by the reader's own stopwatch."""
-    taps, count = [], max(_TAPS_MIN, directory.read_manifest().entries["SALE"] // _SALES_PER_TAP)
+    taps: list[dict[str, float]] = []
+    count = max(_TAPS_MIN, directory.read_manifest().entries["SALE"] // _SALES_PER_TAP)
     for number in range(min(count, SAMPLE_COUNTS[Sample.VALID])):
         await reader.require_sale(directory.wristband(Sample.VALID, number))
         green = reader.latest("green")

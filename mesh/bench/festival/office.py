@@ -3,8 +3,6 @@
 While sales arrive, ten paired browsers also keep a page open each.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import ssl

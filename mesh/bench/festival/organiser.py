@@ -1,7 +1,5 @@
 """Runs and measures the office's commands on a copy of a festival that has ended, with its gateway and ledger."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Measures a payout run with the real programs, on a generated festival in which every second wristband is claimed."""
 
-from __future__ import annotations
-
 import json
 import re
 from itertools import islice

@@ -1,7 +1,5 @@
 """Measures an empty phone's visit to a reader that has just started, with the courier page's HTTP requests."""
 
-from __future__ import annotations
-
 import json
 import time
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Starts a festival's real programs on loopback, taps wristbands on its readers, and reads their resource usage."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

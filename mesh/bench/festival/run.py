@@ -1,7 +1,5 @@
 """Runs the selected measurements on a festival at a tenth of its size, and at full size."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager

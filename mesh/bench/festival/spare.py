@@ -1,7 +1,5 @@
 """Measures a spare reader that catches up with one peer, while clones are presented to it."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import asdict
 

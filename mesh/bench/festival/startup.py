@@ -1,7 +1,5 @@
 """Measures what a device with a full store costs to start, and to inspect while it is stopped."""
 
-from __future__ import annotations
-
 import compileall
 import shutil
 from dataclasses import asdict

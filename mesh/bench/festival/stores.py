@@ -1,7 +1,5 @@
 """Writes generated commits to device stores, with one row per commit as over a working network."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -1,12 +1,10 @@
 """The benchmark's table: its lines, their targets, and its text form."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
-Figures: TypeAlias = dict[str, Any]
+type Figures = dict[str, Any]
 
 
 class Row(StrEnum):

@@ -1,7 +1,5 @@
 """The entries that bars and tills write: top-ups, sales, voids, aborted taps, other sales and latency reports."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple

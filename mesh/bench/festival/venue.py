@@ -1,7 +1,5 @@
 """Creates the festival's venue with the office's own code: its configuration, price list and devices."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The commands behind the page's controls. Each is a JSON array, such as ``["tap", "Blue", "Till"]``."""
 
-from __future__ import annotations
-
 import base64
 
 from mesh.demo.event import root_certificate

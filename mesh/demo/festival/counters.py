@@ -1,7 +1,5 @@
 """The place in front of each register, where one guest at a time orders and taps."""
 
-from __future__ import annotations
-
 import json
 import math
 from contextlib import closing, suppress

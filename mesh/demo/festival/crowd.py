@@ -1,7 +1,5 @@
 """Other guests, who top up and buy at the same registers whenever the visitor is not using them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random

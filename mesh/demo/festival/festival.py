@@ -1,7 +1,5 @@
 """One running festival. A visitor plays it through :mod:`.server`, or a script through :mod:`mesh.demo.watch`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field

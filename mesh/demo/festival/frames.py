@@ -4,8 +4,6 @@ Those pages forbid all framing, and their programs have no option to allow it. T
 responses. It translates only its own address in requests, so the program still refuses other hosts, origins and keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

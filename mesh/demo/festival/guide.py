@@ -1,7 +1,5 @@
 """The guide. Each step looks at what the programs have reported, and returns its next hint, or None if it is done."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The site's network. No program discovers another, so every connection passes through one of these relays."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Follows the mesh through the programs' status sockets and stores, without taking part in it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field

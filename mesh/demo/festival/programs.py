@@ -1,7 +1,5 @@
 """Starts the festival's programs on its network, and switches the registers' power."""
 
-from __future__ import annotations
-
 import json
 from enum import StrEnum
 from typing import Any, Final

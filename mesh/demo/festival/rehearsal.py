@@ -1,7 +1,5 @@
 """A rehearsal is the playable festival with a real event's menu. No key, PIN or money of that event enters it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Final

@@ -3,8 +3,6 @@
 As in the office, requests must come from the page's own origin, and everything but its files needs the access token.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The festival's devices, network, price list and tickets, and the configuration of its event."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The visitor's wristbands and ticket, and what they have done."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The festival's state as the page shows it, in JSON."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

@@ -1,14 +1,12 @@
 """Decodes Automerge changes strictly, because the binding misreads malformed ones, or panics. No I/O."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from enum import IntEnum
 from functools import lru_cache
 from hashlib import sha256
 from itertools import islice
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from mesh.core.binary_reader import Reader
 from mesh.node.documents.columns import (
@@ -22,7 +20,7 @@ from mesh.node.documents.columns import (
     require,
 )
 
-OperationId: TypeAlias = tuple[int, bytes]
+type OperationId = tuple[int, bytes]
 """A counter and an actor. It also identifies the container or list item that the operation created."""
 ORIGIN: Final[OperationId] = (0, b"")
 """The root map, or the position before a list's first item."""
@@ -126,7 +124,7 @@ def decode_operations(change: Change) -> Iterator[Operation]:
 
     encoded, values = _split_columns(change)
     columns = _decode_columns(encoded)
-    replaced = map(identify, columns[Column.PREDECESSOR_ACTOR], columns[Column.PREDECESSOR_COUNTER])
+    replaced = map(identify, columns[Column.PREDECESSOR_ACTOR], columns[Column.PREDECESSOR_COUNTER], strict=False)
     is_in_mark = False
     for row in zip(*(columns[column] for column in _ROW_COLUMNS), strict=True):
         actor, counter, key_actor, key_counter, key, is_insert, action, value_type, count, expands, mark = row

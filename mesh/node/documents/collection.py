@@ -1,7 +1,5 @@
 """All of a node's documents, in the application's thread: which exist, which are open, and which have changed."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The numbers and columns of Automerge's binary format. No I/O. Malformed input raises ValueError."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum
 from itertools import groupby

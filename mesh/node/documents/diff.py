@@ -1,7 +1,5 @@
 """Finds the splices that turn one text into another, which the binding cannot do. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -71,4 +69,4 @@ def _trim(old: Sequence[str], new: Sequence[str]) -> tuple[int, int, int]:
 
 
 def _count_equal(first: Iterable[str], second: Iterable[str]) -> int:
-    return sum(takewhile(bool, map(eq, first, second)))
+    return sum(takewhile(bool, map(eq, first, second, strict=False)))

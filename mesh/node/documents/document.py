@@ -1,11 +1,9 @@
 """A replicated document, as the application sees it. It changes only in the application's thread."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, ItemsView, Iterable, Iterator, Mapping, MutableMapping, ValuesView
 from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
-from typing import Any, Final, NoReturn, TypeAlias
+from typing import Any, Final, NoReturn
 
 import trio
 from automerge import core
@@ -27,7 +25,7 @@ from mesh.node.documents.values import extract, find_conflicts
 from mesh.node.documents.versions import Edit, encode_version, resolve_version
 from mesh.node.events import Entry
 
-_Update: TypeAlias = Callable[[History], None]
+type _Update = Callable[[History], None]
 _QUICK_BYTES_MAX: Final = 64 * 1024
 
 
@@ -88,7 +86,8 @@ class Document(Mapping[str, Any]):
         return isinstance(key, str) and self._source.get(ROOT, key) is not None
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._source.keys(ROOT))
+        keys: list[str] = self._source.keys(ROOT)
+        return iter(keys)
 
     def __len__(self) -> int:
         return int(self._source.length(ROOT))

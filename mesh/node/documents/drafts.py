@@ -1,7 +1,5 @@
 """A transaction, and the mutable views through which the application edits a document. No I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, MutableMapping, MutableSequence
 from typing import Any, Final, NoReturn, Self
@@ -233,7 +231,8 @@ class MapDraft(_Draft, MutableMapping[str, Any]):
         self._transaction.writer.delete(self._handle, key)
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._reader.keys(self._handle))
+        keys: list[str] = self._reader.keys(self._handle)
+        return iter(keys)
 
     def __ior__(self, other: Any) -> Self:
         self.update(other)

@@ -1,17 +1,14 @@
 """Joins a document's entries into edits, and records which changes they contain. No I/O."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from hashlib import sha256
-from typing import TypeAlias
 
 from mesh.node.documents.changes import Change
 from mesh.node.documents.entries import decode_edit, decode_part
 from mesh.node.events import Entry
 
-_PartId: TypeAlias = tuple[bytes, int, bytes]
+type _PartId = tuple[bytes, int, bytes]
 """A log, a seq and the hash of the data."""
 
 

@@ -1,7 +1,5 @@
 """The entries that carry a document's edits. No I/O. Malformed input raises ValueError."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from hashlib import sha256

@@ -4,8 +4,6 @@ A change may refer only to operations in its causal past. Whether it is valid is
 else has arrived there.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable

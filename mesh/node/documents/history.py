@@ -4,8 +4,6 @@ They are the trusted changes and all that those depend on. New ones are applied 
 a change, so anything else rebuilds the document.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
@@ -296,7 +294,7 @@ def _try_to_apply(automerge: core.Document, changes: Sequence[Change]) -> bool:
         for batch in _split_into_batches(changes):
             message = b"\x42\0\0\0" + encode_list([encode_bytes(b"".join(change.raw for change in batch))])
             automerge.receive_sync_message(core.SyncState(), core.Message.decode(message))
-    except (KeyboardInterrupt, SystemExit):
+    except KeyboardInterrupt, SystemExit:
         raise
     except BaseException:  # noqa: BLE001  A panic is not an Exception, and its class cannot be imported.
         return False

@@ -8,8 +8,6 @@ every `CHECK_INTERVAL_S`. It is refused if it is in a cycle by then, and otherwi
 open edits of the task that started it, so that a cycle through several documents and tasks is found too.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

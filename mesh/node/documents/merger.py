@@ -4,8 +4,6 @@ Trusted entries are cached the way that maps are: as a map for each document, fr
 opening a document reads no other entries, and a retraction is the removal of a key.
 """
 
-from __future__ import annotations
-
 import logging
 from base64 import b64decode, b64encode
 from collections import defaultdict
@@ -13,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import groupby
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -28,7 +26,7 @@ from mesh.node.map_writes import Version, Write
 from mesh.node.reading import find_untrusted, read_untrusted
 from mesh.shell.system.garbage_collector import collection_paused
 
-Listener: TypeAlias = Callable[[list[Entry], dict[bytes, bool]], None]
+type Listener = Callable[[list[Entry], dict[bytes, bool]], None]
 """Takes the arguments of `History.receive`, in the application's thread."""
 _OMITS_EDITS: Final = (
     "some edits are not applied; if syncing does not help, list them with Document.waiting() and rejected(), "

@@ -7,8 +7,6 @@ every change in trust. So it does not matter what happened meanwhile, or which r
 A snapshot has only what is applied. Edits that wait or are rejected are decoded again at each opening.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
@@ -89,7 +87,7 @@ def _try_to_load(path: Path, author: str, entries: Mapping[bytes, Entry]) -> tup
             return _decode(contents, author, entries, has_versions=header == _HEADER)
     except FileNotFoundError:
         return None
-    except (KeyboardInterrupt, SystemExit):
+    except KeyboardInterrupt, SystemExit:
         raise
     except BaseException as error:  # noqa: BLE001  The binding's panic is not an Exception.
         LOGGER.info("ignoring %s: %s", path, error)

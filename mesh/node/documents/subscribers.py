@@ -1,7 +1,5 @@
 """Passes the names of what has changed to the application's iterators, in its thread."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from weakref import WeakSet

@@ -6,8 +6,6 @@ would have without the undone operations. Where those differ, the undo deletes a
 containers in place, so that edits which arrive later still merge into them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import closing

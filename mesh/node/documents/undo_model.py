@@ -5,14 +5,12 @@ because an undo restores a value by writing a copy. The copy stands for its orig
 counts as an edit to the original. So undoing edits one after another has the same result as undoing them at once.
 """
 
-from __future__ import annotations
-
 from bisect import bisect, insort
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from operator import attrgetter
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from mesh.node.documents.changes import ORIGIN, Action, Operation, OperationId, decode_operations, decode_values
 from mesh.node.documents.graph import AppliedChange, ChangeGraph
@@ -107,10 +105,7 @@ class Cell:
         return any(other.current for other in siblings if other is not self)
 
 
-_Item = TypeVar("_Item", Place, Cell)
-
-
-def items_after(start: _Item) -> Iterator[_Item]:
+def items_after[Item: (Place, Cell)](start: Item) -> Iterator[Item]:
     """Yield a list's or text's items in Automerge's order, including the deleted ones."""
     stack = sorted(start.successors.items())
     while stack:

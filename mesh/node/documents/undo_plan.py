@@ -4,8 +4,6 @@ An undo looks like any other change. So its message lists the edits that it undo
 it writes. docs/spec/document.md has the format.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

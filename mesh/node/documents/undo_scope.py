@@ -4,8 +4,6 @@ An operation's effect normally ends at the key that it wrote, or that holds its 
 undone edit has written a key further up, its containers may be copies, or joined, and only a replay of all of it tells.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from itertools import takewhile

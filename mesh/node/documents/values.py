@@ -1,11 +1,9 @@
 """Converts between Python's values and Automerge's. No I/O."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from automerge.core import ROOT, ObjType, ScalarType
 
@@ -13,7 +11,7 @@ from mesh.core.binary_reader import Reader
 from mesh.node.documents.changes import ORIGIN, OperationId
 from mesh.node.documents.graph import ChangeGraph
 
-Path: TypeAlias = tuple[str | int | None, ...]
+type Path = tuple[str | int | None, ...]
 _SCALAR_TYPES: Final = {
     str: ScalarType.Str,
     bool: ScalarType.Boolean,

@@ -7,19 +7,17 @@ A shared container that is still empty is a head, and one edit can create a thou
 an edit's entry therefore stands for all its changes.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 from hashlib import sha256
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from mesh.node.documents.changes import HASH_BYTES
 from mesh.node.documents.history import History
 from mesh.node.events import Entry
 
-_Reason: TypeAlias = Literal["malformed", "unknown", "revoked"]
+type _Reason = Literal["malformed", "unknown", "revoked"]
 _CHECKSUM_BYTES: Final = 4
 _PLAIN_HEADS_MAX: Final = 8
 """Looking up an edit's changes takes a pass over the history, which a short version does not justify."""

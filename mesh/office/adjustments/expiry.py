@@ -1,7 +1,5 @@
 """Move the balances that nobody has claimed to the venue, or restore them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Draft the adjustments whose amounts a manager states: payments by hand, corrections, and their cancellation."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from enum import StrEnum

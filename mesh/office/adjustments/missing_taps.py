@@ -1,13 +1,11 @@
 """Post the taps that only wristband records show, and those in suspense."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.text import format_list
@@ -63,7 +61,7 @@ class _Choices(NamedTuple):
     count_as: CountAs | None
 
 
-_FindTaps: TypeAlias = Callable[[_Choices], list[UnpostedTaps]]
+type _FindTaps = Callable[[_Choices], list[UnpostedTaps]]
 
 
 @show_step("Searching for missing taps")

@@ -1,12 +1,9 @@
 """The procedure that all adjustments share: draft from a snapshot, review, sign."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TypeAlias
 
 from mesh.core.kinds import Kind
 from mesh.office.manager import append_entries, as_manager, manager_holdings
@@ -44,7 +41,7 @@ class AdjustmentPlan:
         return [(body.kind, body.encode()) for body in self.adjustments]
 
 
-Draft: TypeAlias = Callable[[Holdings], AdjustmentPlan]
+type Draft = Callable[[Holdings], AdjustmentPlan]
 
 
 def make_plan(

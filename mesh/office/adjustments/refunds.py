@@ -1,7 +1,5 @@
 """Draft a manager's refund of a purchase, at the expense of whoever sold it (spec/adjustments.md, "Refunds")."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -13,8 +13,6 @@ to a new one, and a finder then buys for 30.00 and takes 50.00 in cash. The row 
 costs the venue 30.00, and may cost 50.00 more.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator
 from dataclasses import replace

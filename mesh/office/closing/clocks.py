@@ -4,8 +4,6 @@ The standard outcome signs nothing, so no amount changes, and the risk stays on 
 that a manager would sign on the wristband's page, if the guest complained.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

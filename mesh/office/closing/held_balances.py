@@ -9,8 +9,6 @@ If the cash left the drawer, releasing the 80.00 pays it twice. If it did not, c
 treasurer's count can tell, so this is the one row that is left open by default.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Iterator

@@ -11,8 +11,6 @@ reject the top-up and do not reimburse the cash. Both guests may be honest, so t
 Summary both name 70.00.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

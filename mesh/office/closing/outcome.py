@@ -1,10 +1,8 @@
 """One row of the closing's preview, and the answers with which a manager changes the rows."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.kinds import Kind
 from mesh.office.payouts.holds import Reason
@@ -16,7 +14,7 @@ OPEN: Final = "open"
 CLONE_ANSWERS: Final = {"later": Choice.DEFER, "reimburse": Choice.REIMBURSE, "refuse": Choice.GUEST}
 """By their names in the form and on the command line."""
 
-Scope: TypeAlias = Collection[bytes] | None
+type Scope = Collection[bytes] | None
 """The wristbands for which to draft rows. None for the whole event."""
 
 

@@ -14,14 +14,12 @@ what the wristbands' accounts have lost, less what the venue had already agreed 
 which may have been real. A row that is left open has no cost yet, so its loss counts as a risk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane, Role
@@ -63,7 +61,7 @@ from mesh.payments.views.wristbands.questions import Choice
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.progress import show_step
 
-_Drafter: TypeAlias = Callable[[Holdings, Answers, Scope], Iterator[Outcome]]
+type _Drafter = Callable[[Holdings, Answers, Scope], Iterator[Outcome]]
 
 _STANDARD: Final = Answers()
 _AT_ANY_TIME: Final[Sequence[_Drafter]] = (missing_tap_outcomes, untrusted_sales_outcomes)

@@ -34,8 +34,6 @@ cashier who answers "kept" for a friend's unpaid 400.00 gets the friend credited
 (:mod:`mesh.payments.views.night.kept_cash`).
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple

@@ -8,8 +8,6 @@ rejected. No guest pays those, so 180.00 of the 450.00 is withheld. That is also
 sales were real. If a manager later accepts 100.00 of them, the next closing lowers the amount withheld to 90.00.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Container, Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The effect that a cutoff would have on the stored entries and on wristband accounts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The stored logs of one device, in the form that cutoffs are planned from."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

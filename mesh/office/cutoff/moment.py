@@ -8,8 +8,6 @@ Logs of other lanes are written at the same time as the anchor's, and no link or
 clock decides there, within the limits of :class:`_ClockOrder`. Links in such entries are never followed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import pairwise

@@ -8,13 +8,10 @@
   log only on request, or if the ledger has acknowledged the rest, which shows that it left the device.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import TypeAlias
 
 from mesh.core.chain import KnownHead
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
@@ -24,7 +21,7 @@ from mesh.office.cutoff.history import DeviceHistory, LogHistory
 from mesh.office.cutoff.moment import find_moment
 from mesh.payments.remedies import Publish, advise, option
 
-Cutoff: TypeAlias = Mapping[bytes, Position]
+type Cutoff = Mapping[bytes, Position]
 
 
 class CutoffPreset(Enum):
@@ -46,7 +43,7 @@ class CutoffPosition:
         return ":".join(filter(None, (self.log, str(self.seq), self.id)))
 
 
-CutoffRequest: TypeAlias = CutoffPreset | Sequence[CutoffPosition] | None
+type CutoffRequest = CutoffPreset | Sequence[CutoffPosition] | None
 
 
 class BadCutoffPosition(LocalError):

@@ -1,7 +1,5 @@
 """A device's entries in the order in which it signed them, from which a manager picks a cutoff."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

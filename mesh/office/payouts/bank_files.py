@@ -4,8 +4,6 @@ Both depend only on their arguments. A release records their hash, so any change
 from being exported again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime

@@ -3,8 +3,6 @@
 All three share one entry structure. Namespaces are ignored, because they differ in every version of the schemas.
 """
 
-from __future__ import annotations
-
 import io
 import re
 import zipfile

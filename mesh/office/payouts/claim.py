@@ -4,8 +4,6 @@ The guest page seals each claim to the office's public key, and cannot open it a
 so they never enter a log entry; a bank payout names only the claim's random id.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Iterable
 from dataclasses import dataclass, field

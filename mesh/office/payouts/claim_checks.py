@@ -5,8 +5,6 @@ arrive after the theft, and tend to name few accounts. Neither proves anything: 
 claims arrive after the event. So these checks hold nothing back, and change no amount.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ restored office, and a claim whose transfer was returned stays returned. The col
 same bank details.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -6,8 +6,6 @@ Unsealing all claims would take a quarter of a run's time, so each also has a co
 delete it with its claim, even if an earlier release does the erasing.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What the office does with its store of claims: fetch, import, choose and reject them, and set the payer."""
 
-from __future__ import annotations
-
 import itertools
 import secrets
 from collections import Counter

@@ -1,7 +1,5 @@
 """A supplier's list of chip UIDs and the codes that are printed on their wristbands. No message quotes a code."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -86,7 +84,7 @@ def _uid_digits(text: str) -> str:
 def _read_uid(digits: str, notation: str) -> bytes | None:
     try:
         uid = _NOTATIONS[notation](digits) if _UID_BYTES * 2 - 2 <= len(digits) <= _UID_BYTES * 3 else b""
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return uid if len(uid) == _UID_BYTES and uid[0] in _MANUFACTURERS else None
 

@@ -1,7 +1,5 @@
 """Recognises the usual kinds of guessable codes in a supplier's list. No test can prove that codes are random."""
 
-from __future__ import annotations
-
 import string
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice, pairwise

@@ -1,7 +1,5 @@
 """Keyed hashes that stand for bank details in entries and ids. Without the root key, nobody can test a guess."""
 
-from __future__ import annotations
-
 import hmac
 from typing import Final
 

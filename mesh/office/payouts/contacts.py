@@ -1,7 +1,5 @@
 """The guests whom the organiser should write to, because their claims will not be paid as they are."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Nothing is signed: many transfers have the same amount, so a difference cannot tell whose was dropped. No I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from decimal import Decimal
 from typing import NamedTuple

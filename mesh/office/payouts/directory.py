@@ -1,7 +1,5 @@
 """An event directory as the `Office` of :mod:`mesh.office.payouts.procedure`, with its claims and bank files."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import shutil

@@ -4,8 +4,6 @@ An office and a ledger that were lost together come back with the same gap, so n
 organiser's bank records can.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

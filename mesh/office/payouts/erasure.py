@@ -4,8 +4,6 @@ No amount changes. But only its claim says that a guest is waiting for a balance
 longer asks to pay it, and the balance can expire. So an erasure always names the unpaid claims that it covers.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 A release records the hash of its files, so exporting it again needs the spellings of that version.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from dataclasses import replace

@@ -3,8 +3,6 @@
 The claim key and the bearer token are derived from the root key, so a restored office needs no further file.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

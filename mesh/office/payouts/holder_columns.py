@@ -3,8 +3,6 @@
 Banks compare that name with the account, and a web form's export often has the guest's name too.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,12 +1,10 @@
 """The end of a guest's statement (:mod:`.views.wristbands.terms`): what a run pays, what it holds back, and why."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesh.messages import _
 from mesh.office.approvals import find_open_approvals, may_be_paid_out
@@ -61,7 +59,7 @@ class ClaimHold(StrEnum):
     """Only for a signed payout."""
 
 
-Reason: TypeAlias = Hold | ClaimHold
+type Reason = Hold | ClaimHold
 REASON_TEXTS: Final[dict[Reason, str]] = {
     **{hold: HOLD_TEXTS[hold] for hold in Hold},
     ClaimHold.COMPETING: _("there are competing claims"),

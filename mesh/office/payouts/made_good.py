@@ -14,8 +14,6 @@ accepted the top-up, the risk is 50.00. Each credit counts once, so a second suc
 ends this doubt, since every drawer is exact either way.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator

@@ -3,8 +3,6 @@
 The page can open no claim and knows no imported one, so only the office can tell whether a claim will be paid.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final, NamedTuple

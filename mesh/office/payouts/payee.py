@@ -1,13 +1,11 @@
 """The account to which a balance is paid. The guest page, the import and payout runs share these checks."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from dataclasses import dataclass, field
 from functools import lru_cache
 from string import ascii_uppercase, digits
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from stdnum import bic as stdnum_bic
 from stdnum import iban as stdnum_iban
@@ -38,7 +36,7 @@ _NOT_AN_ACCOUNT: Final = re.compile(
 )
 _EMAIL: Final = re.compile(r"[^\s@,;<>]+@[^\s@,;<>.]+(?:\.[^\s@,;<>.]+)+")
 
-PayeeField: TypeAlias = Literal["name", "account", "bic", "address", "email"]
+type PayeeField = Literal["name", "account", "bic", "address", "email"]
 
 
 class BadPayee(LocalError):

@@ -1,7 +1,5 @@
 """The organiser's account, from which SEPA transfers are paid, and what banks must be told about its holder."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The preview of a payout run: which claims it pays, and which it holds back."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """What the office does with the codes that are printed on wristbands: import, check and remove them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -5,13 +5,11 @@ stored its release, and after it has then fetched every manager's entries that t
 office of the later one thus sees the earlier one, and refuses (docs/spec/payout-runs.md).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind
@@ -32,11 +30,11 @@ from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.tickets.duplicates import left_with_holders
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
-Heads: TypeAlias = Mapping[bytes, Sequence[Position]]
+type Heads = Mapping[bytes, Sequence[Position]]
 """By log id. Only a forked log has several."""
-Entries: TypeAlias = Sequence[tuple[Kind, bytes]]
-_Select: TypeAlias = Callable[[DeviceViews], Sequence[Run]]
-_Review: TypeAlias = Callable[["Reversal"], bool]
+type Entries = Sequence[tuple[Kind, bytes]]
+type _Select = Callable[[DeviceViews], Sequence[Run]]
+type _Review = Callable[[Reversal], bool]
 
 _STALLED_SYNCS_MAX: Final = 4
 

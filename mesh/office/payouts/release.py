@@ -1,7 +1,5 @@
 """The release of a payout run, and the bank files that it stands for (spec/payout-runs.md, "Export")."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ A bank also lists the outgoing transfer under its id, and recording that would p
 counts only if it shows a credit or has no amount, and if nothing else in it could be a direction or a status.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Sequence
 from decimal import Decimal

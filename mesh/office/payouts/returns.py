@@ -3,8 +3,6 @@
 Recording a return restores the balance, so a false one lets a guest be paid twice. No I/O.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

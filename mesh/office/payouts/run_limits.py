@@ -1,7 +1,5 @@
 """Splits a plan into runs that a bank accepts. Banks limit the transfers in a file, and the sum per day."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from mesh.errors import LocalError

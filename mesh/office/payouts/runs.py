@@ -1,12 +1,10 @@
 """Payout runs, as the signed entries record them."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from mesh.core.entry import Position
 from mesh.payments.entries.bank_payout import PayoutMethod
@@ -19,7 +17,6 @@ SHORT_ID_DIGITS: Final = 8
 SAMPLE: Final = "SAMPLE"
 FILE_METHODS: Final = {"xml": PayoutMethod.TRANSFER, "csv": PayoutMethod.OTHER_TRANSFER}
 """The payouts in each of a run's bank files, by the file's suffix."""
-_Item = TypeVar("_Item")
 
 
 class PayoutRefused(Refusal):
@@ -107,7 +104,7 @@ def select_run(runs: Sequence[Run], name: str | None) -> Run:
             raise PayoutRefused(f"name one of these payout runs: {', '.join(run.name for run in several)}", every)
 
 
-def select_by_id(items: Mapping[bytes, _Item], text: str, noun: str, hint: str) -> _Item:
+def select_by_id[Item](items: Mapping[bytes, Item], text: str, noun: str, hint: str) -> Item:
     """Return the only item whose id starts with `text`, ignoring case and separators, or raise `PayoutRefused`."""
     digits = re.sub(r"[-\s']", "", text).upper().removeprefix(SAMPLE).lower()
     if not re.fullmatch(f"[0-9a-f]{{{SHORT_ID_DIGITS},}}", digits):

@@ -8,8 +8,6 @@
 * A claim stays in force after it is paid, so a late credit goes to the same account.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

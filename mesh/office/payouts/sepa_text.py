@@ -4,8 +4,6 @@ Banks compare the payee's name with the account holder's, so Latin letters with 
 (ICAO Doc 9303). For any other script, only the account holder knows the bank's spelling.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The claims that guests are still waiting on."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The complete analysis behind `tapmesh plan`, and its JSON form."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf, isinf

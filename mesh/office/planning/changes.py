@@ -3,8 +3,6 @@
 Every variant is simulated with the same seeds (common random numbers), so few samples suffice to compare them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace

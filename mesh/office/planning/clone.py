@@ -10,8 +10,6 @@ As in `mesh.payments.views.wristbands.view`, a reader declines:
 * later taps only if it knows both conflicting taps.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from dataclasses import dataclass
 from itertools import accumulate

@@ -10,8 +10,6 @@ All processes are stationary, so time 0 is not special. Each zone and courier ha
 plans comparable seed by seed: adding a courier or removing an outage can only make arrivals earlier.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from dataclasses import dataclass
 from heapq import heappop, heappush

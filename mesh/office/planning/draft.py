@@ -1,7 +1,5 @@
 """An unvalidated plan from a file or command-line options, and parsers for its values."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

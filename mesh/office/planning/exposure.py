@@ -14,8 +14,6 @@ Nothing enforces a balance or a thief's pace, so those limit the loss only in wh
 estimates detection times for a partly connected venue.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import Enum
 

@@ -3,8 +3,6 @@
 A flat section means that another limit bounds the loss, so a lower ceiling there would only hinder honest guests.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Final

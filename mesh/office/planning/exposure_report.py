@@ -1,7 +1,5 @@
 """Text and JSON reports for `tapmesh exposure`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Statistics over simulated clones: detection times, settlement delays and money in transit."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What the settings for keyed wristbands prevent, for `tapmesh exposure`. They never lower its upper bounds."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from mesh.payments.views.membership.chip_keys import KeySettings

@@ -3,8 +3,6 @@
 Times are float seconds, and amounts are integers in minor currency units. :class:`VenuePlan` validates on construction.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from functools import partial

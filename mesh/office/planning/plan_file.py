@@ -3,13 +3,11 @@
 `tomllib` does not report positions, so lines are found by scanning the text for the nth `[[table]]` and its key.
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from mesh.core.text import decode_text, suggest_name
 from mesh.limits import PLAN_SAMPLES_MAX, PLAN_SEED_MAX
@@ -80,7 +78,6 @@ revoked = "1h"                     # time until all readers know that a stolen d
 """
 
 _TABLE: Final = re.compile(r"\s*\[\[?\s*([A-Za-z_]+)\s*\]\]?\s*(?:#.*)?")
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,14 +168,14 @@ class _Table:
     def outage(self, key: str) -> OutagePattern | None:
         return self.parse(key, parse_outage) if key in self.values else None
 
-    def parse(self, key: str, parser: Callable[[str], _T], default: str | None = None) -> _T:
+    def parse[T](self, key: str, parser: Callable[[str], T], default: str | None = None) -> T:
         text = self.text(key, default)
         try:
             return parser(text)
         except BadPlan as error:
             raise self.error(key, f"{key}: {error}") from error
 
-    def _typed(self, key: str, kind: type[_T], default: _T | None, expected: str, advice: str = "") -> _T:
+    def _typed[T](self, key: str, kind: type[T], default: T | None, expected: str, advice: str = "") -> T:
         value = self._value(key, default)
         if type(value) is not kind:
             raise self.error(key, f"{key} must be {expected}, not {value!r}{advice}")

@@ -3,8 +3,6 @@
 plotille draws the terminal plot and leather the SVG (docs/adr/0047).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass

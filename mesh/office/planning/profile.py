@@ -4,8 +4,6 @@ A guest's purchases are modelled as a Poisson process, at :data:`HEAVY_BUYER_FAC
 peak hours. At most one in :data:`ONE_IN` such guests reaches a limit before the zone reconnects.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from math import exp
 from typing import Final

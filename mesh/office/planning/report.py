@@ -1,7 +1,5 @@
 """Text report for `tapmesh plan`: tables, a plot and an explanation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from math import inf

@@ -22,8 +22,6 @@ Deposits that a forged balance paid can be returned for cash at any register. Th
 The chip type determines which devices can forge records, but not the size of the loss (docs/spec/chips.md).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 

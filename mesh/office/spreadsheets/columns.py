@@ -1,7 +1,5 @@
 """The table of column synonyms, and the matching of a header row against it."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Mapping, Sequence

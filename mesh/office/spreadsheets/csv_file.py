@@ -1,7 +1,5 @@
 """Splitting of CSV text, in UTF-8, into cells."""
 
-from __future__ import annotations
-
 import csv
 import io
 import itertools

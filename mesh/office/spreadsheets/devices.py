@@ -3,8 +3,6 @@
 The columns are `name`, `roles` and optionally `zone`. Roles are separated by spaces, plus signs, slashes or commas.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 Text is passed on as UTF-8, perhaps with a byte order mark. As a string, one emoji would quadruple a large list's size.
 """
 
-from __future__ import annotations
-
 import codecs
 import io
 import re

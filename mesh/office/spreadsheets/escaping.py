@@ -1,7 +1,5 @@
 """The apostrophe before a name that a spreadsheet or a list's parser would take for something else."""
 
-from __future__ import annotations
-
 from mesh.office.spreadsheets.columns import words_of
 from mesh.office.spreadsheets.grid import ERROR_VALUE
 from mesh.office.spreadsheets.sections import STATISTIC, is_subtotal, total_subject

@@ -1,20 +1,18 @@
 """The cells of a CSV file or worksheet as text, before any column has a meaning."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesh.errors import LocalError
 from mesh.limits import TABLE_CELLS_MAX, TABLE_COLUMNS_MAX, TABLE_ROWS_MAX
 
-Row: TypeAlias = tuple[int, list[str]]
+type Row = tuple[int, list[str]]
 """A 1-based line number (in a workbook, the row number) and the cells."""
 
-Note: TypeAlias = Callable[[str], None]
+type Note = Callable[[str], None]
 """Receives one complete sentence for each thing that a parser assumed or did not use."""
 
 _QUOTED_CHARS_MAX: Final = 80

@@ -4,8 +4,6 @@ The result has the number in plain notation, between the text that the format ad
 accept or refuse it as they would in a CSV file.
 """
 
-from __future__ import annotations
-
 import operator
 import re
 import unicodedata

@@ -4,8 +4,6 @@ People structure a list with headings, totals and merged cells. Other systems' e
 and rows for products that are not on sale.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

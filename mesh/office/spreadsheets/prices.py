@@ -9,12 +9,10 @@
 * a time range, such as `17:00-18:30`: the price during that time.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
@@ -59,7 +57,7 @@ class PriceRow:
     """What the operator has stated in the office's table. None leaves it to the other rows and the current list."""
 
 
-TaxRules: TypeAlias = Callable[[Sequence["PriceRow"]], Iterable[tuple[str, str]]]
+type TaxRules = Callable[[Sequence[PriceRow]], Iterable[tuple[str, str]]]
 """A country's validator, yielding (product name, problem). An empty name refers to the whole list."""
 
 

@@ -1,7 +1,5 @@
 """Recognition of the rows that structure a list and are not entries: headings, remarks and totals."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect
 from collections.abc import Collection, Sequence

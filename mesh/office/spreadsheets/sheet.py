@@ -1,7 +1,5 @@
 """The table reader for all lists: finds the header row in a CSV file or workbook, and the columns in it."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence

@@ -5,8 +5,6 @@ after the comma is implausible in its column. If both readings are plausible, as
 written, with a note unless other rows show that the file has proper decimals.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from itertools import pairwise

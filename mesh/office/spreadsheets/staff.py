@@ -4,8 +4,6 @@ The columns are `name` and optionally `pin` and `supervisor`. Short PINs are zer
 leading zeros.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from itertools import pairwise

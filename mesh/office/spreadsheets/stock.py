@@ -4,8 +4,6 @@ The columns are `bar`, `product` and `number`. A negative quantity removes stock
 empty `bar` repeats the one above it. In a count, zero means that nothing is left.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Amounts, flags and time ranges as spreadsheets and people write them."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from typing import Final

@@ -1,7 +1,5 @@
 """The VAT rates of a price list: stated as numbers, or by a yes or no under a heading that names the rate."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Reading of .xlsx and .ods workbooks, which are recognised by their content."""
 
-from __future__ import annotations
-
 import io
 import zipfile
 import zlib
@@ -107,7 +105,9 @@ def _read_sheets(packed: io.BytesIO, layouts: Mapping[str, Layout], note: Note) 
                 if sheet.visible != calamine.SheetVisibleEnum.Visible:
                     note(f"The hidden sheet {sheet.name!r} is not used.")
                     continue
-                values = workbook.get_sheet_by_name(sheet.name).to_python(skip_empty_area=False)
+                values = workbook.get_sheet_by_name(sheet.name, load_merged_cells=False).to_python(
+                    skip_empty_area=False
+                )
                 grids.append(_grid(sheet.name, values, layout))
                 for sentence in sorted({shown.note for shown in layout.shown.values()} - {""}):
                     note(sentence.format(repr(sheet.name)))

@@ -5,8 +5,6 @@ the size first. calamine also returns errors such as `#REF!` as empty cells, omi
 is 6.5, and the PIN 004711 is 4711), and omits hidden rows and the merged cells of .ods files; this pass collects them.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Iterator, Mapping

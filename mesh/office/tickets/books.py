@@ -1,7 +1,5 @@
 """What became of the imported credit, and which of it can be refunded in the shop."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

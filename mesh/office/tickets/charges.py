@@ -1,7 +1,5 @@
 """Draft the adjustments that deduct duplicate credit. What a wristband no longer has is the venue's loss."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

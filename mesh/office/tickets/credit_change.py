@@ -1,7 +1,5 @@
 """How a shop's list changes the credit of one ticket (spec/tickets.md, "Shop lists")."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from mesh.office.tickets.listed_credit import ListedCredit

@@ -4,8 +4,6 @@ Credit stays published when a list merely lacks it. A refund needs more, because
 another ticket, where it was imported again.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The most that duplicate loads of ticket credit can cost."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

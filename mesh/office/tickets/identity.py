@@ -4,8 +4,6 @@ A ticket is named by the hash of its first code. The shop may replace that code,
 order. If the result were taken for a new ticket, its credit would load twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from mesh.core.text import format_list

@@ -8,13 +8,11 @@
 * A product stops being credit only together with that request, since its credit would stay behind as absent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from mesh.core.kinds import Kind
 from mesh.limits import TICKET_LIST_ROWS_MAX
@@ -38,7 +36,6 @@ from mesh.payments.views.tickets.view import TicketsView
 from mesh.progress import track
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
-_Value = TypeVar("_Value")
 WITHDRAW_ABSENT: Final = option("add --withdraw-absent", "tick 'Withdraw credit that this list lacks'")
 
 
@@ -100,7 +97,7 @@ class ImportPlan:
         return ((Kind.TICKET_LIST, ticket_list.encode()) for ticket_list in lists)
 
 
-def _split(by_ticket: Mapping[bytes, _Value]) -> Iterator[dict[bytes, _Value]]:
+def _split[Value](by_ticket: Mapping[bytes, Value]) -> Iterator[dict[bytes, Value]]:
     rows = sorted(by_ticket.items())
     return (dict(rows[start : start + TICKET_LIST_ROWS_MAX]) for start in range(0, len(rows), TICKET_LIST_ROWS_MAX))
 

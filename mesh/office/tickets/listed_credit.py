@@ -1,7 +1,5 @@
 """Sum the rows of a ticket shop's list into each ticket's credit. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Sequence

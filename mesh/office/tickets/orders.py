@@ -1,7 +1,5 @@
 """The office's record of the shop order of each hashed ticket. It stays out of the logs, and has no codes or names."""
 
-from __future__ import annotations
-
 import json
 import struct
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ pretix's export is known exactly. In any other list, headings only propose a use
 A column that is not read may mark refunds or other products, so it needs a decision unless it is known to be harmless.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

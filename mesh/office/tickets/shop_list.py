@@ -3,8 +3,6 @@
 Codes are hashed as they are read, and no message quotes one. Of the other columns, only a few samples are kept.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What the statuses in a ticket shop's list mean, in English, German and French."""
 
-from __future__ import annotations
-
 import re
 from enum import Enum, auto
 from typing import Final

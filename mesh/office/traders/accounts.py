@@ -1,7 +1,5 @@
 """Each trader's account: its bars' nights and its payments. Statements and the organiser's overview both use this."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace

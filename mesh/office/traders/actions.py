@@ -1,7 +1,5 @@
 """The changes to the traders' book that the commands and the office's pages share. Each raises `LocalError`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import date

@@ -3,8 +3,6 @@
 The unit is a bar night: one register at one bar in one night (spec/statement.md, "Amounts").
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

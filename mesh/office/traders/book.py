@@ -1,7 +1,5 @@
 """The managers' records about traders. They are few, so they are read from the managers' logs when they are needed."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
@@ -9,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import count
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name, plain_name, same_device_name
@@ -34,7 +32,7 @@ from mesh.payments.views.config.bars import NO_BARS, Bars, bar_serial
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 
-Record: TypeAlias = Assignment | Payment | IssuedStatement
+type Record = Assignment | Payment | IssuedStatement
 _DEFINITIONS: Final = {int(one.kind): one for one in (TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT)}
 _PAYMENT_ID_CHARS: Final = 8
 

@@ -1,7 +1,5 @@
 """Select what a revoked register's entries after its cutoff may change on a statement (docs/spec/statement.md)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator
 

@@ -1,12 +1,10 @@
 """A statement as a printable page. It depends only on the statement's data, format and language."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesh.messages import _, join, render
 from mesh.office.traders.figures import SALES_ITEMS, Item, Line, amount_due, settlement, sort_lines
@@ -15,7 +13,7 @@ from mesh.payments.entries.payment_methods import PAYMENT_LABELS
 from mesh.payments.entries.trader import Amounts
 from mesh.payments.views.register.sales import format_plain_amount
 
-_Money: TypeAlias = Callable[[int], str]
+type _Money = Callable[[int], str]
 
 _ITEM_TITLES: Final = {
     Item.SALES: _("Sales"),

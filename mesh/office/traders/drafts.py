@@ -1,7 +1,5 @@
 """Turn a manager's requests into records. A request that is already in effect gives nothing new to sign."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ A manager's signature shows only what the organiser declared. The registers' own
 their closes, let the trader recompute the takings without trusting the organiser.
 """
 
-from __future__ import annotations
-
 from binascii import hexlify
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The parts of money logs that a statement rests on. The office and the trader's verification both read them."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 The organiser and the trader's verification both compute every amount here.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Choose the night and bar of missing taps. Wristband records have neither, but they decide which trader is paid."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ A refund to a replaced wristband has no tap of its own. It aborts the sale's tap
 A refund's lines and tenders are negative.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from mesh.core.chain import Fields

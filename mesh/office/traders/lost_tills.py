@@ -4,8 +4,6 @@ Such a credit may be a top-up, whose money the trader has, or a replacement or a
 Only the till's money can tell. The treasurer counts it, and :func:`divide_count` does the subtraction.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Sign records about traders and issue statements as the office's manager. Callers sync before and after."""
 
-from __future__ import annotations
-
 import filecmp
 import re
 import shlex
@@ -10,7 +8,7 @@ from dataclasses import dataclass, field
 from datetime import date, datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final, TypeVar
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Kind, Lane
@@ -43,7 +41,6 @@ from mesh.shell.system.files import AlreadyExists, rename_into_place, write_new_
 
 _KINDS: Final = {Assignment: Kind.TRADER, Payment: Kind.TRADER_PAYMENT, ReceivedTakings: Kind.TAKINGS}
 _WRITE_AGAIN: Final = "Repeat the command with another directory to get the same statements"
-_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,9 +207,9 @@ def _require_assigned(accounts: Accounts) -> None:
         )
 
 
-async def at_office(
-    venue: Path, work: Callable[[TraderOffice], Awaitable[_Result]], source: Holdings | None = None
-) -> tuple[_Result, bool]:
+async def at_office[Result](
+    venue: Path, work: Callable[[TraderOffice], Awaitable[Result]], source: Holdings | None = None
+) -> tuple[Result, bool]:
     """Return the result of `work`, and whether it signed anything. Raises `LocalError` if the office may not sign.
 
     `source` has the sales if the office does not, and the records that a restored office has lost.

@@ -1,7 +1,5 @@
 """A statement as CSV (docs/spec/statement.md). Verification compares it byte for byte: see `StatementFormat`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from typing import Final

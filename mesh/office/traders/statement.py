@@ -1,7 +1,5 @@
 """A statement as plain data (docs/spec/statement.md). The JSON, the HTML and the CSV are rendered from it."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace

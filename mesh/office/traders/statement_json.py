@@ -3,8 +3,6 @@
 These bytes are hashed and signed, so the keys and their order are listed here, and do not follow the classes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from enum import Enum

@@ -1,7 +1,5 @@
 """A replacement register takes over the traders of the register that had its name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

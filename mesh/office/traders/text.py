@@ -1,7 +1,5 @@
 """The text and JSON output of `tapmesh traders`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial

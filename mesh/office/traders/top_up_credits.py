@@ -1,7 +1,5 @@
 """Deduct managers' top-up credits from the tills that took the money (docs/spec/statement.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from mesh.core.certificate import DeviceCertificate

@@ -1,7 +1,5 @@
 """Write and verify the archive of a night. Both compute its report from the entries in the file, with the same code."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 from collections.abc import Callable, Container, Iterable, Iterator
@@ -196,7 +194,7 @@ def read_stated_figures(path: Path) -> NightFigures | None:
             report = _read_json(archive, REPORT)
         night = report["nights"][report["night"] - 1]
         return NightFigures(night["night"], night["is_corrections"], night["sales_minor"], night["top_ups_minor"])
-    except (TapmeshError, LookupError, TypeError):
+    except TapmeshError, LookupError, TypeError:
         return None
 
 
@@ -245,7 +243,7 @@ def _read_json(archive: ZipFile, name: str) -> dict[str, Any]:
         raise BadArchive(f"its {name} is larger than {JSON_BYTES_MAX >> 20} MiB")
     try:
         document = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         document = None
     if not isinstance(document, dict):
         raise BadArchive(f"its {name} is not a JSON object")

@@ -8,8 +8,6 @@ Signing the file rather than its members leaves no unsigned header that other ZI
 verifier parses nothing but the comment before it has authenticated the file.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -6,14 +6,12 @@
 * A log is held up to its first gap. Later entries are folded too, because their signatures are valid.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Container, Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from itertools import islice
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 from zipfile import ZipFile
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
@@ -52,7 +50,7 @@ class _Link(NamedTuple):
     prev: bytes
 
 
-_Check: TypeAlias = Task[tuple[bytes, list[_Link]] | None, list[int]]
+type _Check = Task[tuple[bytes, list[_Link]] | None, list[int]]
 """Finds the positions in a log's file that have bad signatures. The last of each log has its id and links as label."""
 
 

@@ -4,8 +4,6 @@ Entries with secrets are *withheld*: the manifest gives only their place in the 
 keys of wristband ids, courier bundles and, in older events, vouchers. Staff lists have hashes of short PINs.
 """
 
-from __future__ import annotations
-
 import re
 from binascii import hexlify, unhexlify
 from collections.abc import Generator, Iterator, Sequence

@@ -1,11 +1,9 @@
 """``manifest.json``: the facts that a verifier cannot take from the archived entries."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
@@ -18,7 +16,6 @@ from mesh.payments.views.config.bars import decode_bars
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.presence import LiveStatus
 
-_Value = TypeVar("_Value")
 _RELEASED_FLAGS: Final = ("numbered_nights", "all_gaps", "late_top_ups", "kept_top_ups")
 """Versions 2 to 5 each added one of these keys. Releases up to 0.6 write and read them in place of `version`."""
 _OPTIONAL_NUMBERS: Final = (
@@ -170,7 +167,7 @@ def _decode_settings(settings: dict[str, Any]) -> VenueConfig:
     )
 
 
-def _field(document: object, key: str, kind: type[_Value]) -> _Value:
+def _field[Value](document: object, key: str, kind: type[Value]) -> Value:
     value = document.get(key) if isinstance(document, dict) else None
     if not isinstance(value, kind):
         raise _invalid(key)

@@ -7,8 +7,6 @@ even if it is dead or its clock is wrong.
 A gateway that may be off does not keep a courier from the zones: without a ledger, only phones expose copies there.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The checks of `tapmesh doctor` for the phone uplink."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from collections.abc import Mapping
@@ -92,7 +90,7 @@ def _probe(url: SplitResult, identity: Identity) -> Diagnosis:
         found = f"has a certificate that phones will reject ({error.verify_message.rstrip('.')})"
         renew = "check this device's clock, and run 'sudo certbot renew' and reload nginx on the server"
         return Diagnosis(_NAME, Severity.BAD, found, renew if error.verify_code in _OUT_OF_DATE_CODES else set_up)
-    except (ssl.SSLError, HTTPException):
+    except ssl.SSLError, HTTPException:
         return Diagnosis(_NAME, Severity.BAD, "does not respond like a web server", set_up)
     except OSError as error:
         found = f"cannot be reached from here ({describe_dial_error(error)})"

@@ -4,8 +4,6 @@ An *errand* is the same list seen from one update: its entries, and the stops th
 check a delivery itself. Pages of older releases also take their directions from them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ A device can decrypt them without the current bundle key (:mod:`.keyring`). Thei
 ordinary chunks, because older releases cannot decrypt key chunks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from mesh.core.chain import Genesis

@@ -14,8 +14,6 @@ per-device sealed boxes and rotate after a revocation. There are three exception
 Only managers ever pass a bundle key on.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress

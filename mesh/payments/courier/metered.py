@@ -9,8 +9,6 @@ A metered device states its needs in its summary. They thereby reach the gateway
 walk, and a released gateway ignores them. A phone that forges them only withholds entries, which it can do anyway.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ names no phone, because phones choose their own ids. A gateway's pass includes a
 bar that the phone has just reached the ledger.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Decide when a device records which phone carries its unsettled money (CARRIED entries). No I/O."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

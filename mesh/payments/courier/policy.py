@@ -1,7 +1,5 @@
 """The courier policy for payments: revocations travel first, then checks, standing updates and money. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

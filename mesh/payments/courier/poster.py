@@ -3,8 +3,6 @@
 It also explains how to make a phone stay on a Wi-Fi without internet access, and rejoin it at the next bar.
 """
 
-from __future__ import annotations
-
 import html
 from collections.abc import Mapping
 from importlib.resources import files

@@ -1,7 +1,5 @@
 """What a device tracks while phones relay between it and a gateway (docs/spec/phone-uplink.md). No I/O."""
 
-from __future__ import annotations
-
 import math
 import secrets
 from collections.abc import Callable, Container

@@ -1,7 +1,5 @@
 """The courier page of a reader or gateway, which adds directions and pickup records to the endpoints."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

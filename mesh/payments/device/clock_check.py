@@ -14,8 +14,6 @@ any other stops counting when its time has come. A clock that only stood still w
 undetectable without peers or a newer price list.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum

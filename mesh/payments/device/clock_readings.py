@@ -1,9 +1,7 @@
 """A running device's readings of the clocks of its peers, of phones and of the ledger, for CLOCKS entries. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from mesh.limits import CLOCK_READINGS_MAX
 from mesh.payments.entries.clocks import OFFSET_S_MAX, ClockOffset
@@ -12,7 +10,6 @@ TOLERANCE_S: Final = 8
 """Signs of life allow for a smaller difference, which may also be just the delay of a busy device."""
 _PHONES_MAX: Final = 4
 """Phones choose their own ids, so they must not displace the devices."""
-_Value = TypeVar("_Value")
 
 
 class ClockReadings:
@@ -48,7 +45,7 @@ def has_moved(published: Iterable[ClockOffset], current: Iterable[ClockOffset]) 
     return any(abs(offset.offset_s - before.get(offset.party, 0)) >= TOLERANCE_S for offset in current)
 
 
-def put_newest(by_party: dict[bytes, _Value], party: bytes, value: _Value, size_max: int) -> None:
+def put_newest[Value](by_party: dict[bytes, Value], party: bytes, value: Value, size_max: int) -> None:
     """Store a value as the newest, and drop the oldest if there are more than `size_max`."""
     by_party.pop(party, None)
     by_party[party] = value

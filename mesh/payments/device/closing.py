@@ -1,7 +1,5 @@
 """A selling device's own decisions about its night: which one it is in, and what it signs (docs/spec/night.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """A running device's connection to the ledger, as its top line, its `status` and its top-ups see it."""
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final
 

@@ -7,8 +7,6 @@
 * Heartbeats slow down as the telemetry quota fills, and stop before anyone is warned about that quota.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

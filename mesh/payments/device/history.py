@@ -4,8 +4,6 @@ A device that has lost the end of own.db gets its entries back by ordinary repli
 stored in replica.db, and the lost end of a log in own.db becomes a branch that continues the first one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 

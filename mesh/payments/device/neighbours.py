@@ -4,8 +4,6 @@ The device also measures the skew of its clock. A peer that is in sync pushes ea
 the entry's timestamp is a reading of the peer's clock. The median of these clocks and its own is taken to be right.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from statistics import median_low
 from typing import Final

@@ -3,8 +3,6 @@
 A genesis cannot be changed, so a new night or bar needs a new money log. :mod:`mesh.core.log_flags` has the format.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.kinds import Lane

@@ -4,11 +4,9 @@ The taps in stored proofs are cached. Their logs may be lost with the devices th
 the same wristband needs them again.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import parse_genesis, validate_batch
@@ -24,7 +22,7 @@ from mesh.payments.views.wristbands.standing import Conflict, TapRef
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.replication.events import BatchImported, SignatureFailed
 
-SignedTap: TypeAlias = tuple[bytes, bytes]
+type SignedTap = tuple[bytes, bytes]
 """The genesis of a log, and the entry of a tap in it."""
 
 PUBLISHING_QUOTA_SHARE_MAX: Final = 0.5

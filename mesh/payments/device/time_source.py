@@ -10,8 +10,6 @@ rank of its original, so it can be passed on, and cannot come back as an improve
 The office and a machine with network time also raise the revision, to overrule copies of their own earlier time.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from typing import Final

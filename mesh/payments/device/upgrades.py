@@ -5,8 +5,6 @@ device is *outdated* while it has a log without that flag that none of its other
 therefore shows with the device's next log, whatever the clocks say. A device without a log has never run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from itertools import islice
 

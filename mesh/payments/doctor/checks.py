@@ -4,14 +4,12 @@ A check takes an :class:`ExaminedDevice` and returns a list of :class:`Diagnosis
 the device is running. Other packages add checks through the entry point group `tapmesh.checks`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from mesh.core.kinds import Role
 from mesh.core.revocation import Revocations
@@ -127,7 +125,7 @@ class ExaminedDevice:
         return isinstance(self.identity, Identity) and bool(self.identity.certificate.roles & set(roles))
 
 
-DoctorCheck: TypeAlias = Callable[[ExaminedDevice], list[Diagnosis]]
+type DoctorCheck = Callable[[ExaminedDevice], list[Diagnosis]]
 
 
 def from_error(name: str, error: TapmeshError) -> Diagnosis:

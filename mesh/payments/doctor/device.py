@@ -1,7 +1,5 @@
 """The local checks of `tapmesh doctor`: identity, settings, stores, venue, clock, disk and libraries."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re

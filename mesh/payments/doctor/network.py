@@ -4,8 +4,6 @@ Under client isolation, a device either discovers only itself, or discovers peer
 distinguish these cases from blocked multicast and from an empty network.
 """
 
-from __future__ import annotations
-
 import queue
 import secrets
 import time

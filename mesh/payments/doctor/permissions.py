@@ -1,7 +1,5 @@
 """The `tapmesh doctor` check that the programs' user can use the device's files, typically after a `sudo`."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

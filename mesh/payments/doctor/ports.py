@@ -1,7 +1,5 @@
 """The `tapmesh doctor` check that a program can open its ports."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Callable, Iterator, Sequence

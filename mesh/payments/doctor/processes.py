@@ -1,7 +1,5 @@
 """Facts about other processes, from /proc. Processes of other users may be hidden."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Validation of each setting on its own, by the programs that use it."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Final

@@ -4,8 +4,6 @@ The abort rests on a wristband that lacked the credit, but another copy may have
 entry does, so that readers do not take that copy's balance for a top-up whose entry is still on its way.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.codec import decode_array, encode

@@ -8,8 +8,6 @@ It is committed directly before a SUPPLEMENT and its TAP. The tap alone changes 
 relay this entry without reading it, compute the same accounts.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """ALLOWANCE_NOTICE: a till knows that the event has crew allowances (spec/allowances.md). The body is ``[]``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.codec import encode

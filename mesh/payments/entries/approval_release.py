@@ -1,7 +1,5 @@
 """APPROVAL_RELEASE: an approval will not be used, so the money that it reserved is available again."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate

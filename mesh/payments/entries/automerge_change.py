@@ -8,8 +8,6 @@ This module parses the framing (https://automerge.org/automerge-binary-format-sp
 * accepts any sequence of chunks, even whole documents, so exactly one change chunk with a correct checksum is required.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from typing import Final

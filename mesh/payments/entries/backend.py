@@ -3,8 +3,6 @@
 Every device stores them, so they contain no path, credential or response body.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntFlag, StrEnum

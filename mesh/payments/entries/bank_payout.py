@@ -11,12 +11,10 @@ A payout's id is the first 16 bytes of its entry's id. Entries reach every devic
 contain a name or an account number. :mod:`mesh.payments.views.wristbands.payouts` defines their effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesh.core.codec import decode_array, decode_validated, encode
 from mesh.core.kinds import Kind, Lane
@@ -115,7 +113,7 @@ class PayoutCorrection:
         return encode([self.card, self.payout, self.number, self.reason and int(self.reason)])
 
 
-PayoutBody: TypeAlias = BankPayout | PayoutRelease | PayoutReversal | PayoutCorrection
+type PayoutBody = BankPayout | PayoutRelease | PayoutReversal | PayoutCorrection
 
 
 def split_release(

@@ -8,8 +8,6 @@ A till writes it twice: with the void, when the refund becomes due, and again wi
 it. Earlier releases relay it without reading it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final

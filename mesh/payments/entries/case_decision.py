@@ -9,8 +9,6 @@ Taps are named by the hash prefix of the record that they wrote, because a dupli
 :mod:`mesh.payments.views.wristbands.decisions` defines the effect.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

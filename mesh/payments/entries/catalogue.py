@@ -10,8 +10,6 @@ The digests name the lists that this one replaces (:mod:`.views.lists.published`
 product needs it, because older devices read only version 1.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Sequence

@@ -8,8 +8,6 @@
 The entry belongs to the HEARTBEAT that follows it. A heartbeat without one says that those clocks agree with its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

@@ -7,13 +7,11 @@
 docs/spec/updates.md is normative.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from collections.abc import Collection, Iterable, Mapping
 from itertools import pairwise
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -24,7 +22,7 @@ from mesh.payments.entries.wristband_record import KEY_ID_BYTES
 
 UPDATE_ID_BYTES: Final = 8
 
-Confirmation: TypeAlias = Mapping[bytes, Collection[int]]
+type Confirmation = Mapping[bytes, Collection[int]]
 """The ids of updates, by the key id of the device that has them."""
 
 

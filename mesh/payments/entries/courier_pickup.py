@@ -5,8 +5,6 @@
     body = [phone(8), [[log_id(16), last_seq], ...]]       ordered by log id
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final

@@ -4,23 +4,20 @@
 entry is still stored and replicated, but has no effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, Generic, TypeAlias, TypeVar
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, KnownHead
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import PeerError
 
-DisplayValue: TypeAlias = "str | int | bool | None | Sequence[DisplayValue] | Mapping[str, DisplayValue]"
+type DisplayValue = str | int | bool | None | Sequence[DisplayValue] | Mapping[str, DisplayValue]
 """A JSON-compatible value. Bytes are shown in hexadecimal, and keys end in their unit, as in `time_ms`.
 
 Serial numbers are strings, because many JSON parsers would round an integer of that size.
 """
-Body = TypeVar("Body")
 
 MANAGERS: Final = frozenset({Role.MANAGER})
 TILLS: Final = frozenset({Role.TILL})
@@ -35,14 +32,14 @@ class InvalidEntry(PeerError):
 
 
 @dataclass(frozen=True, slots=True)
-class WithRoot(Generic[Body]):
+class WithRoot[Body]:
     """A decoder that also verifies the signatures in a body, and so needs the venue's root certificate."""
 
     verify: Callable[[bytes, VenueRoot], Body]
 
 
 @dataclass(frozen=True, slots=True)
-class EntryDefinition(Generic[Body]):
+class EntryDefinition[Body]:
     kind: Kind
     lane: Lane | None
     """The lane (priority class) in which the kind is valid; None for any."""

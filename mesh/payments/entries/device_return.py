@@ -3,8 +3,6 @@
 The body is ``[serial, number, is_back]``. The device stays revoked, and no balance depends on this entry.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

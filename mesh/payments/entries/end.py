@@ -7,8 +7,6 @@
     unfinished = [tap_id(16), operation, amount_minor, card(8)]
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

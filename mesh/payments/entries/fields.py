@@ -1,7 +1,5 @@
 """Helpers for decoded entries: the positions of their header fields, and validators for the fields of their bodies."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, TypeGuard
 

@@ -7,12 +7,10 @@
 It is the first entry of the transaction that moves the money. No balance depends on it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
@@ -47,7 +45,7 @@ class GiveawayReason(IntEnum):
     """Cash that was recorded before the float. Only earlier releases write it."""
 
 
-Amounts: TypeAlias = Mapping[GiveawayReason, int]
+type Amounts = Mapping[GiveawayReason, int]
 """Positive amounts in minor units."""
 
 

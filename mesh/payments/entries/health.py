@@ -8,8 +8,6 @@
 An entry replaces its device's earlier ones. It contains no sentences: the observer words each fault.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple

@@ -10,8 +10,6 @@
 Durations count from the entry's own timestamp, so they do not depend on the author's clock being right.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, NamedTuple

@@ -8,8 +8,6 @@ It is in the money log, so its position says which shift took the payment. It ch
 needs its TAP entry or a manager's adjustment. Further fields are ignored, so that later releases can add some.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

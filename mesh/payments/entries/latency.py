@@ -3,8 +3,6 @@
 Histograms give the quantiles. Tail latency is explained from the slowest tap of each entry, which is logged in full.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final

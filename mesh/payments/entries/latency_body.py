@@ -10,8 +10,6 @@ microseconds, where g = 1.02 / 0.98. This is a DDSketch (Masson, Rim and Lee, VL
 histograms merge exactly by adding counts. The slowest tap is included because histograms cannot explain a single tap.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

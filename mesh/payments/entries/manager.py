@@ -1,7 +1,5 @@
 """Configuration, certificates and keys that only managers may publish."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.bundle_key import SealedKeys, decode_sealed_keys

@@ -11,8 +11,6 @@ earlier releases would report such a MANAGER_ADJUSTMENT as malformed.
 :mod:`mesh.payments.views.wristbands.adjustments` decides which adjustments are in effect (docs/spec/adjustments.md).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from functools import partial

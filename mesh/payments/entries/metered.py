@@ -3,8 +3,6 @@
 The body is an array, whose items are ignored.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.codec import decode_array, encode

@@ -8,8 +8,6 @@
     WRITE_OFF body = [serial, night, reason]
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 

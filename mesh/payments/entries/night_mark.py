@@ -9,8 +9,6 @@
 Released devices decode CLOSE, NIGHT_END and WRITE_OFF strictly, so each of those is preceded by one of the first two.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum

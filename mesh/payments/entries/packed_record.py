@@ -18,8 +18,6 @@ See FIPS 198-1, and NIST SP 800-107 r1, 5.3.3 for 64-bit tags. A forger without 
 each of which needs a reader. The key is shared, so a MAC does not identify the writer and outsiders cannot verify it.
 """
 
-from __future__ import annotations
-
 import hmac
 import struct
 from typing import Final

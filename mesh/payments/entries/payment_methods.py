@@ -4,8 +4,6 @@ To add a method, add a member to :class:`PaymentMethod` and a row to :data:`PAYM
 that table instead of listing methods themselves, so that no method can be missing from a total.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from enum import IntEnum

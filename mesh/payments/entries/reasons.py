@@ -3,8 +3,6 @@
 Ledgers and checkpoints store these reasons and audits compare them, so they are reworded only when they are shown.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -7,8 +7,6 @@
 It is committed before the receipt is printed, and moves no money. Earlier releases relay it without reading it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -8,8 +8,6 @@
 disputed branch. :mod:`mesh.payments.views.wristbands.reimbursements` decides how much is credited.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -7,8 +7,6 @@
 It is committed before the reissue is armed, so it also exists if that was cancelled. No balance depends on it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -3,8 +3,6 @@
 A gateway reports the version of its settlement service. See :mod:`mesh.payments.views.membership.rules_version`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.codec import decode_array, encode

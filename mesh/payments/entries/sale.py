@@ -11,8 +11,6 @@ Amounts are stored as charged and never recomputed, so they cannot depend on a l
 hash of the order, so the signed TAP commits to its lines (:func:`derive_tap_id`). A SALE changes no wristband balance.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from enum import IntEnum

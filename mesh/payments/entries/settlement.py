@@ -4,8 +4,6 @@ RECEIPT and ACK_BATCH acknowledge settled entries, and FISCAL_MARK acknowledges 
 The service signs all but the request, so the device that publishes them need not be trusted.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.kinds import SELLING, Kind, Lane

@@ -4,8 +4,6 @@ The body is ``[record]``, with the record's signature or MAC. The entry moves no
 no later tap reads the record, as after a cash payout at a till that was then destroyed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

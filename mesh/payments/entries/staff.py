@@ -12,8 +12,6 @@ PINs are unique within a list and attribute sales to cashiers. They are too shor
 prevents casual reading, and access control rests on the device's certificate.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from typing import Final

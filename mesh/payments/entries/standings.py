@@ -8,8 +8,6 @@
 A row is a byte string, so that a device stores it without decoding it. Only a tap does that.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass

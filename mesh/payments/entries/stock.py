@@ -8,12 +8,10 @@
 with equal contents are one delivery, whoever recorded them; `again` distinguishes a repeated delivery.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import check_device_name, folded_name
@@ -24,7 +22,7 @@ from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefini
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 STOCK_VERSION = 1
-StockKey: TypeAlias = tuple[str, int]
+type StockKey = tuple[str, int]
 """A bar's case-folded name and a product number."""
 
 

@@ -10,8 +10,6 @@ reading it. Further fields are ignored, so that later releases can add some.
 Earlier releases reject the method TICKET, so a supplement with that method is a TICKET_SUPPLEMENT entry.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 from typing import Final

@@ -4,8 +4,6 @@ GENESIS is not listed, because :func:`mesh.core.chain.parse_genesis` reads it. U
 replicated for the benefit of newer releases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -5,8 +5,6 @@
     body = [[] or [serial, night], time_ms, [cash, card], [recorded_cash, recorded_card]]
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 

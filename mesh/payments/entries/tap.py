@@ -1,7 +1,5 @@
 """TAP and ABORT: a write to a wristband, and its cancellation. See `tap_body` (format) and `tap_validation` (rules)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate

@@ -13,12 +13,10 @@
 * `written_hash` is the SHA-256 of the 42-byte record that an aborted tap may have left on the wristband.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, TypeAlias, cast
+from typing import Final, cast
 
 from mesh.core.codec import Value, are_canonical, decode_all_unchecked, decode_array, encode
 from mesh.core.kinds import Operation
@@ -28,7 +26,7 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES
 
 TAP_ID_BYTES: Final = 16
 
-TapValues: TypeAlias = tuple[bytes, int, int, bytes, bytes, bytes]
+type TapValues = tuple[bytes, int, int, bytes, bytes, bytes]
 """The fields of a TAP body as decoded (a list at run time). :func:`about_field` reads the optional seventh."""
 
 ABOUT_BYTES: Final[dict[int, int]] = {Operation.VOID: TAP_ID_BYTES, Operation.REISSUE: RECORD_BYTES}

@@ -5,15 +5,13 @@ was read, and change the balance by the tap's amount. A rejected entry is still 
 money. Rules that involve several taps are in :mod:`mesh.payments.views.wristbands.account`.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
 from functools import cache
 from hashlib import sha256
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import KnownHead
@@ -130,7 +128,7 @@ class VoidOrReissue:
     """Reissues onto another wristband only: the old wristband's id and the hash prefix of its consumed record."""
 
 
-TapValidation: TypeAlias = "tuple[bytes, bytes] | VoidOrReissue | TapRejection"
+type TapValidation = tuple[bytes, bytes] | VoidOrReissue | TapRejection
 """A valid ordinary tap yields the tuple (wristband id, hash prefix of the consumed record)."""
 
 

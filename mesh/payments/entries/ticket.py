@@ -7,13 +7,11 @@
     TICKET_ACK body  = [[list_id(8), overdrawn], ...]         overdrawn is a sequence of ticket(16)
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import starmap
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -31,7 +29,7 @@ LIST_ID_BYTES: Final = 8
 _ROW: Final = struct.Struct(f">{TICKET_ID_BYTES}sI")
 _CODE: Final = struct.Struct(f">{TICKET_ID_BYTES}s{TICKET_ID_BYTES}s")
 
-TicketAck: TypeAlias = Mapping[bytes, frozenset[bytes]]
+type TicketAck = Mapping[bytes, frozenset[bytes]]
 """The lists that a till has, each with the tickets of which that till loaded more than the list leaves."""
 
 

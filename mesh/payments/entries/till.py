@@ -9,8 +9,6 @@ A close includes the running totals of its Z (end-of-day) report, so the next re
 of all receipts ever issued, and the sum of their absolute amounts, which never decreases.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final

@@ -8,8 +8,6 @@ It says that the till with this key id topped up the wristband by `amount_minor`
 :mod:`mesh.payments.views.wristbands.missing_top_ups` credits those that no valid tap accounts for.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -11,8 +11,6 @@ ADJUSTED_STATEMENT is a TRADER_STATEMENT with one more amount, the sum of the ma
 These entries reach every device and cannot be erased, so the trader's business name is their only text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date

@@ -1,7 +1,5 @@
 """A validated tap, reduced to the fields that accounting needs."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation

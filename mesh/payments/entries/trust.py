@@ -3,8 +3,6 @@
 Their bodies can be verified with the venue's root certificate alone, so any device may publish them.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.fork import ForkProof, check_fork_proof

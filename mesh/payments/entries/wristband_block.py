@@ -5,8 +5,6 @@
     body = [wristband(8), blocked_ms, is_lifted]
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

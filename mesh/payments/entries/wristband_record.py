@@ -16,8 +16,6 @@ Version 2 has the same layout, expanded from a small chip's 16 bytes (:mod:`.ent
 is truncated to 2 bytes and its `parent` to 4, padded with zeros. The functions below hide that difference.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from dataclasses import dataclass

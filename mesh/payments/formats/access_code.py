@@ -9,8 +9,6 @@ Every selling device has the MAC key, so all of them show the same code offline.
 key, which cannot write wristbands.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 import unicodedata

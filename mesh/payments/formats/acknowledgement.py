@@ -10,8 +10,6 @@ The service signs after its database has committed the whole chain that ends in 
 all ancestors of its head. A forked log gets one per head. Formats and field names call it a `receipt`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -8,8 +8,6 @@
 A batch states absolute positions and carries its signer's certificate, so it is valid without any other entry.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final, NamedTuple

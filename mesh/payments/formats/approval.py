@@ -9,8 +9,6 @@ The subject takes the place of the record hash in a check's request and response
 a service that knows no approvals still answers, because it identifies a record by the first 16 bytes of its hash.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from dataclasses import dataclass

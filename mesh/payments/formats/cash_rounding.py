@@ -1,7 +1,5 @@
 """Rounding of cash amounts to a venue's smallest coin. Prices, VAT and all other payment methods stay exact."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.payments.formats.currency import BadAmount, Currency

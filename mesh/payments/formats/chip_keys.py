@@ -4,8 +4,6 @@ An event has five *master keys*, one for each key of the chip. Master 0 administ
 *generations* of the sales key. A chip's own keys are diversified from the masters, so they reveal no other chip's.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Mapping
 from dataclasses import dataclass, field

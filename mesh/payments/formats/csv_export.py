@@ -4,8 +4,6 @@ The type of a cell decides how it is written, never its content: only a :class:`
 only a :class:`NameCell` is escaped. Both are strings whose value is the cell in the default format.
 """
 
-from __future__ import annotations
-
 import csv
 import re
 from collections.abc import Iterable, Sequence

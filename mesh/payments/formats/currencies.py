@@ -3,8 +3,6 @@
 A stored venue configuration may have any three capital letters, so that older events still open.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A currency and exact amounts in it: integers of the minor unit (cents), never floats (ISO 4217)."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

@@ -11,8 +11,6 @@ sales a reset left out. A register's receipt numbers are consecutive across rest
 across logs. See docs/spec/entry.md.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, TypeGuard

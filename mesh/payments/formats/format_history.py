@@ -12,8 +12,6 @@ A signer chooses the version. So an earlier one may omit or word something diffe
 check against a false amount.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, Self
 

@@ -16,8 +16,6 @@ Retiring or revoking a device voids its code and then frees its name. "Used" is 
 rather than stored, so a crash between two writes can neither lose a code nor let it enrol two devices.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 from collections.abc import Collection, Iterable, Sequence

@@ -1,7 +1,5 @@
 """The settlement service's address, as the venue configuration stores it: ``https://HOST:PORT``."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Numbers and amounts as people, spreadsheets and banks write them."""
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 from typing import Final

@@ -7,8 +7,6 @@ The venue configuration sets these limits, and the :class:`Caps` that also apply
 of the per-tap cap.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final

@@ -10,8 +10,6 @@ Requests and responses are entries in control logs, which replicate first. A res
 (`card`) and to the request's `record_hash`, in which a reader also names the tap (:mod:`.formats.approval`).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """The public address to which phones deliver over mobile data, as the venue configuration stores it."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

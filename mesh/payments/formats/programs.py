@@ -1,7 +1,5 @@
 """The program that runs a device."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.kinds import SELLING, Role

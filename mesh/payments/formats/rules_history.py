@@ -9,8 +9,6 @@ a rule by name, and never compare version numbers::
 docs/spec/earlier-rules.md says what applies without each rule. A new rule needs a field here and a row there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from functools import cache

@@ -9,8 +9,6 @@ Verification needs only the venue root. Acknowledgements, online checks, fiscal 
 each have their own signature domain, so that one cannot be passed off as another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import nacl.bindings

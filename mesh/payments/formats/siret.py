@@ -4,8 +4,6 @@ The parsers accept numbers as people type them, grouped by spaces, dots or dashe
 characters.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

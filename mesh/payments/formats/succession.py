@@ -9,8 +9,6 @@ A restored ledger has forgotten the epochs that came after its backup, so epochs
 lists them instead, and applies only to epochs of its own signer (docs/spec/settlement.md).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final

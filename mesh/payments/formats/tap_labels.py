@@ -3,8 +3,6 @@
 A label travels with its tap, so devices and the ledger need no other entry to read it. Earlier releases ignore it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 ALLOWANCE: Final = b"\xffcrew"

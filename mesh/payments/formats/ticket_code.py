@@ -1,7 +1,5 @@
 """Ticket codes, and the keyed hashes that stand for them in logs. A code admits its holder, so no message quotes it."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import Final

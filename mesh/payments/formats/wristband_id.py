@@ -1,7 +1,5 @@
 """The id by which an event knows a chip (docs/spec/card.md)."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from typing import Final

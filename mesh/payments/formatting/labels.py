@@ -1,7 +1,5 @@
 """Short phrases that the output of several commands shares."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime, tzinfo
 from typing import Final
@@ -55,7 +53,7 @@ def format_time(time_ms: int, pattern: str, *, zone: tzinfo | None = UTC) -> str
     """Format a timestamp from a log in `zone` (None: local time). Devices can sign times that are out of range."""
     try:
         return datetime.fromtimestamp(time_ms / 1000, zone).astimezone(zone).strftime(pattern)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return f"{time_ms} ms"
 
 

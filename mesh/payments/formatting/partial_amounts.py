@@ -1,7 +1,5 @@
 """The amounts of a night report that are only partly known, because a bar is out of contact."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The tables that several reports share: sales with their VAT, and what cashiers gave away."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from mesh.payments.formats.currency import Currency

@@ -1,7 +1,5 @@
 """The words for a night report's stops, which the terminal, the dashboard's table and its map share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

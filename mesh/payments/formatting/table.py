@@ -1,7 +1,5 @@
 """Aligned tables and titled sections for the text that commands print."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 from typing import Final
@@ -23,7 +21,7 @@ def format_table(rows: Iterable[Sequence[str]], align: str = "<") -> list[str]:
     table = list(rows)
     widths = [max(map(display_width, column)) for column in zip_longest(*table, fillvalue="")]
     sides = align.ljust(len(widths), align[-1])
-    return [_GAP.join(map(_pad, row, widths, sides)).rstrip() for row in table]
+    return [_GAP.join(map(_pad, row, widths, sides, strict=False)).rstrip() for row in table]
 
 
 def _pad(cell: str, width: int, side: str) -> str:

@@ -9,8 +9,6 @@ Each step is durable before the next, so repeating the command resumes after a c
 5. Write the zone to the settings file, unless that file exists.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The end of a server's join: the ledger that the office has kept so far (docs/spec/join.md, "Moving the ledger")."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """A device's warnings for `status`, `doctor` and the console, and its faults for the night report."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Container, Iterable
 from pathlib import Path

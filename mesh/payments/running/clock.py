@@ -5,8 +5,6 @@ request is a line with the Unix time of the boot in milliseconds, so the service
 response is a line with `ok`, or with the reason for a refusal.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable
@@ -63,7 +61,7 @@ def _has_running_rtc(runtime: Runtime) -> bool:
     """A Raspberry Pi 5 has a real-time clock even without a battery, but that one starts in 1970."""
     try:
         return abs(int((runtime.root / RTC_TIME).read_bytes()) - runtime.unix_ms() / 1000) <= _RTC_ERROR_S_MAX
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 
@@ -76,7 +74,7 @@ def read_time_zone(runtime: Runtime) -> str | None:
             name = str(get_localzone())
         else:
             name = str((runtime.root / "etc/localtime").readlink()).rpartition("zoneinfo/")[2]
-    except (OSError, LookupError):
+    except OSError, LookupError:
         return None
     return name if is_time_zone_name(name) else None
 

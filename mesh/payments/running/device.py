@@ -4,8 +4,6 @@ Every program starts with :func:`open_device`. The :class:`Device` adds the proo
 own history, and the hooks that status reports need.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections import deque
@@ -13,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -57,7 +55,6 @@ from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.output import Json
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 
-_Result = TypeVar("_Result")
 _RECOVERY_QUOTA_SHARE_MAX: Final = 0.5
 _CHECK_REQUESTS_MAX: Final = 64
 _OFFICE_EDITS: Final = frozenset(
@@ -172,7 +169,7 @@ class Device(Host):
             require_edit_quota(self.usage(lane))
         return await super().append(lane, kind, body, also=also)
 
-    async def read_history(self, work: Callable[[Callable[[bytes], BatchStore]], _Result]) -> _Result:
+    async def read_history[Result](self, work: Callable[[Callable[[bytes], BatchStore]], Result]) -> Result:
         """Like :meth:`read_store`, for all of :attr:`history`. `work` gets a function that finds a log's store."""
         own_logs = frozenset(self.own_logs)
         await self._flush_fork_writes()

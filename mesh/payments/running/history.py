@@ -1,7 +1,5 @@
 """Tracks a running device's history (:mod:`.device.history`), and the evidence that it has lost entries."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import replace

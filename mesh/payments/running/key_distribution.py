@@ -4,8 +4,6 @@ The bundle key encrypts the log chunks that couriers carry, and the wristband ke
 Each is published in the control log as one sealed box (public-key encryption) per device.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass

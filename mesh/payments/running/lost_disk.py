@@ -4,8 +4,6 @@ A re-enrolled device has new keys and a new serial number but the same name. His
 and covers every device that ever had that name, except the one whose directory is being read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path

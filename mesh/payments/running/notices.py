@@ -1,9 +1,6 @@
 """The notices that a device sends to its subscribers; see `Device.subscribe`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from mesh.payments.views.wristbands.standing import Conflict
 from mesh.shell.devices.host_notices import (
@@ -43,4 +40,4 @@ class TicketLoadedTwice:
     ticket: bytes
 
 
-DeviceNotice: TypeAlias = DoubleSpendDetected | TicketLoadedTwice | HostNotice
+type DeviceNotice = DoubleSpendDetected | TicketLoadedTwice | HostNotice

@@ -5,8 +5,6 @@ that appear when a partition heals share one read and one commit. A proof that a
 it has taps that are missing here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from itertools import islice

@@ -1,7 +1,5 @@
 """Announcements of what this device's software supports: accounting rules and acknowledgement batches."""
 
-from __future__ import annotations
-
 from mesh.core.kinds import Kind, Lane
 from mesh.limits import REOPENING_LOGS_MAX
 from mesh.payments.device.upgrades import UpgradeTracker

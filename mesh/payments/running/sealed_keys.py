@@ -3,8 +3,6 @@
 Each key is a sealed box for the X25519 key derived from the device's link key (docs/adr/0070).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.bundle_key import KeyName, open_boxes

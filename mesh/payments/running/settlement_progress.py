@@ -1,7 +1,5 @@
 """Whether the money entries that reach a running device are being settled. No I/O."""
 
-from __future__ import annotations
-
 import math
 
 from mesh.payments.views.device_views import DeviceViews

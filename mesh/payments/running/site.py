@@ -5,8 +5,6 @@ courier, so those of other devices say nothing about this place. Acknowledgement
 ledger, because only the ledger can sign them.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple

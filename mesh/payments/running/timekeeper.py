@@ -1,7 +1,5 @@
 """Share the best known time (:mod:`mesh.payments.device.time_source`) with peers, and keep a board's clock at it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Final, NoReturn

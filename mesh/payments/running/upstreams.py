@@ -1,7 +1,5 @@
 """A device's view of its upstreams: the ledger and the backends. `gateway.forwarding` supplies it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

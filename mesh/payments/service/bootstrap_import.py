@@ -4,8 +4,6 @@ The program verifies every batch and signature first, then handles the entries l
 stored before it responds, and are replicated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Read the double-spend cases of a device, an office or a ledger from its directory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from importlib.metadata import entry_points

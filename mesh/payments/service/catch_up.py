@@ -1,7 +1,5 @@
 """Reports that a device is far behind its peers (:mod:`mesh.replication.backlog`) in status, doctor and the output."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

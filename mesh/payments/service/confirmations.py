@@ -1,7 +1,5 @@
 """Sign CONFIRMATION entries, which say that a device and its peers have the updates (docs/spec/updates.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from typing import Final, NoReturn

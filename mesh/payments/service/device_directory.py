@@ -1,7 +1,5 @@
 """The click parameter type for a device directory."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -5,8 +5,6 @@ and resumable. The others are verified, passed on in bounded requests (`entry_im
 so that nothing is dropped unreported.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, closing

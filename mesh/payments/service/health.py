@@ -1,7 +1,5 @@
 """The task that publishes a running program's faults whenever they change (docs/spec/health.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial

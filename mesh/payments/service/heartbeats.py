@@ -1,7 +1,5 @@
 """The task that signs a running program's heartbeats (docs/spec/heartbeat.md)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import trio

@@ -1,7 +1,5 @@
 """How a laptop runs a register. The office's own register and `tapmesh reader open` share this."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from pathlib import Path

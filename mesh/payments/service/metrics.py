@@ -1,7 +1,5 @@
 """The metrics and readiness that all mesh devices share, from the sources of `tapmesh status`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from functools import partial

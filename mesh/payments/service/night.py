@@ -1,7 +1,5 @@
 """Read the night report from a device's directory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Archive a night from a device's directory."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -122,5 +120,5 @@ def read_archived(directory: Path) -> ArchiveRecord:
         final = nights[-1]["final"]
         heads = {bytes.fromhex(log_id): int(seq) for log_id, seq in dict(final["heads"]).items()}
         return ArchiveRecord(figures, FinalArchive(str(final["location"]), heads))
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return ArchiveRecord()

@@ -1,7 +1,5 @@
 """Publish a NIGHT_END entry on a device, whether or not its program is running."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -4,8 +4,6 @@ Completeness depends on the stored entries, and on which devices are active or u
 latter, so the time of the next such change is known in advance.
 """
 
-from __future__ import annotations
-
 import time
 from bisect import bisect_left
 from pathlib import Path

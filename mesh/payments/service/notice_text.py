@@ -1,7 +1,5 @@
 """Rendering of device notices as human-readable text and JSON events."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

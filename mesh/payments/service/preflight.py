@@ -4,13 +4,11 @@ Each program registers a :class:`Preflight` in the entry point group `tapmesh.pr
 program's own validation, change nothing, and work while the program is running.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from importlib.metadata import entry_points
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import click
 
@@ -21,7 +19,7 @@ from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.net.network import Endpoint
 
 PREFLIGHT_GROUP: Final = "tapmesh.preflight"
-Parameters: TypeAlias = Mapping[str, Any]
+type Parameters = Mapping[str, Any]
 """A command's parsed options, by parameter name."""
 
 

@@ -16,8 +16,6 @@ input channel, so that the body shuts down as if staff had typed `quit`. Errors 
 groups; `tapmesh` (:mod:`mesh.cli`) turns them into messages and an exit code.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import aclosing

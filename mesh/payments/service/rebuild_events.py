@@ -1,7 +1,5 @@
 """The `rebuilding` events of a program that must fold much of the event at startup, because no checkpoint covers it."""
 
-from __future__ import annotations
-
 import sys
 from typing import Final
 

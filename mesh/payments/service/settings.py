@@ -12,8 +12,6 @@ Every key is the name of the option without its dashes. An unknown key is reject
 cannot silently leave a reader in the wrong zone.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -23,7 +21,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.text import decode_text, suggest_name
 from mesh.errors import LocalError
@@ -38,7 +36,7 @@ VENUE_VARIABLE: Final = "TAPMESH_VENUE"
 STATE_VARIABLE: Final = "XDG_STATE_HOME"
 """Locates :func:`state_directory`."""
 
-SettingValue: TypeAlias = "str | bool | list[str]"
+type SettingValue = str | bool | list[str]
 _FALSE_WORDS: Final = frozenset({"0", "false", "f", "no", "n", "off"})
 _ADDRESS: Final = re.compile(r"([^\s:]+|\[[^\s\]]+\]):[0-9]{1,5}")
 
@@ -184,7 +182,7 @@ def is_set_metered(directory: Path) -> bool:
     """Return the setting `metered` of a stopped device. Bad settings must not keep anybody from inspecting it."""
     try:
         return read_settings(directory).is_on("metered")
-    except (BadSettings, OSError):
+    except BadSettings, OSError:
         return False
 
 

@@ -6,8 +6,6 @@
     DIR/brought/NAME.answer     the program's response, in CBOR: `[result]` or `[0, error message]`
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Awaitable, Callable, Container, Mapping

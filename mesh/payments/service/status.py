@@ -4,8 +4,6 @@
 fields; those that need a running program are null in the latter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass

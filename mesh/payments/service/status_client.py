@@ -3,8 +3,6 @@
 Keep its imports light, and without trio: they are most of the time that `tapmesh status` takes.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

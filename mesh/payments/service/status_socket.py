@@ -5,8 +5,6 @@ one, and the response is one line of JSON (docs/spec/status.md). Clients cannot 
 request size are limited, slow readers are disconnected, and responses are briefly cached.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable

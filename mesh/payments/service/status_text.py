@@ -1,15 +1,13 @@
 """Rendering of a JSON status document as text, at most 80 columns wide."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from mesh.core.text import format_count, printable
 
-StatusDocument: TypeAlias = "dict[str, Any]"
+type StatusDocument = dict[str, Any]
 
 TEST_EVENT: Final = "TEST EVENT: sales made here are not real"
 LINE_CHARS: Final = 80

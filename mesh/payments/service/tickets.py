@@ -1,7 +1,5 @@
 """Sign TICKET_ACK entries, which tell the office that a till has a list and what it had loaded by then."""
 
-from __future__ import annotations
-
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role

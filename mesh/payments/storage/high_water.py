@@ -8,8 +8,6 @@ tap waits for the disk: after a power cut it may be behind, which does no harm. 
     file = length(2) || [log key, head / null, receipt, z, skipped to, returned entries, must skip, [* lost head]]
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable

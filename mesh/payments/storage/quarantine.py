@@ -4,8 +4,6 @@ The damaged file is renamed, never deleted. Its replacement gets each log up to 
 peer had sent it, so an isolated device can keep selling.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import closing, suppress
 from dataclasses import dataclass

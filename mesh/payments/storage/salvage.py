@@ -4,8 +4,6 @@ This is the only reader of damaged files. It skips damaged pages, and finds entr
 branches, in the columns that all versions store alike. The caller must verify the entries.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator

@@ -5,14 +5,12 @@ checkpoint. :func:`fold_stores` starts from the checkpoint, if that is usable, a
 it. The views of wristbands, sales and vouchers lack those until :meth:`StoredState.fold_money` is called.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis, parse_genesis, validate_batch
@@ -36,7 +34,6 @@ from mesh.shell.storage.loading import explain_log_damage
 from mesh.shell.storage.replay import LogReplay, drop_shorter_copies, plan_replays, require_all_logs
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, StoredLog, forked_branches
 
-_Result = TypeVar("_Result")
 _RECENT_ENTRIES: Final = 512
 """This many entries at the end of an acknowledgement log usually supersede the others (docs/spec/settlement.md)."""
 _SEARCHED_ENTRIES_MAX: Final = 20_000
@@ -227,10 +224,10 @@ def open_stored_state(directory: Path, *, passive: bool = False) -> Iterator[Sto
         yield state
 
 
-def read_surviving_state(directory: Path, read: Callable[[StoredState], _Result]) -> _Result:
+def read_surviving_state[Result](directory: Path, read: Callable[[StoredState], Result]) -> Result:
     """Like :func:`read_surviving`, with the stores folded. `StoredState.stores` lists any damage."""
 
-    def fold_and_read(stores: Stores) -> _Result:
+    def fold_and_read(stores: Stores) -> Result:
         with fold_stores(stores) as state:
             return read(state)
 

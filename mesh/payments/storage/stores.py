@@ -5,15 +5,13 @@ use :func:`read_surviving`, which replaces such a store with a temporary copy of
 recover. Everything else therefore reads only intact stores.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from mesh.core.certificate import VenueRoot, parse_venue_root
 from mesh.core.chain import parse_genesis, split_batch
@@ -41,8 +39,6 @@ _REPLAYED_BYTES_MAX: Final = 1 << 20
 _LONG_BATCHES: Final = "SELECT last_seq - first_seq + 1, entries, tip FROM run WHERE length(entries) > 3900"
 """The rows that may end in an overflow page, whose contents SQLite cannot check."""
 _NAMED_GAPS_MAX: Final = 5
-
-_Result = TypeVar("_Result")
 
 
 @dataclass(slots=True)
@@ -93,7 +89,7 @@ class _CheckedStore(BatchStore):
 def _ends_at_tip(count: Any, blob: Any, tip: object) -> bool:
     try:
         return entry_id(split_batch(count, blob)[-1]) == tip
-    except (PeerError, TypeError):
+    except PeerError, TypeError:
         return False
 
 
@@ -134,7 +130,7 @@ def find_lost_entries(directory: Path) -> list[str]:
     """Report if a register's readable stores are behind its high-water mark, until the register has dealt with that."""
     try:
         certificate = read_device_certificates(directory)[1]
-    except (TapmeshError, OSError):
+    except TapmeshError, OSError:
         return []
     mark = HighWaterFile(directory, certificate.log_key).mark  # Before the stores, because the device may be running.
     # Any program that opens the device moves the head to `lost`, but only the register tells its staff.
@@ -182,7 +178,7 @@ def _open_or_salvage(path: Path, stores: Stores, stack: ExitStack) -> BatchStore
     return _CheckedStore(path)
 
 
-def read_surviving(directory: Path, read: Callable[[Stores], _Result]) -> tuple[_Result, list[str]]:
+def read_surviving[Result](directory: Path, read: Callable[[Stores], Result]) -> tuple[Result, list[str]]:
     """Return the result of `read`, and the damage, which the caller must report. `read` is repeated if it meets any."""
     if not (lost := find_lost_entries(directory)):
         with suppress(StorageError, PeerError), open_stores(directory) as stores:

@@ -1,7 +1,5 @@
 """The authentic entries of an untrusted or damaged file, arranged into batches or into a new store."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace

@@ -8,8 +8,6 @@ Each finding blames one of two parties:
   a kind that its role forbids. Such entries are kept as invalid or untrusted, and affect no other device's money.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +17,7 @@ from enum import Enum
 from itertools import chain as chained
 from itertools import groupby, islice
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis, split_batch
@@ -38,7 +36,7 @@ FINDINGS_MAX: Final = 1000
 _BATCH_ENTRIES: Final = 512
 _CHUNK_ENTRIES: Final = 64
 """The number of entries per thread-pool job."""
-_LinkedEntry: TypeAlias = tuple[Entry, bool]
+type _LinkedEntry = tuple[Entry, bool]
 """An entry, and True if it links to the previous entry, so that its signature covers that entry too."""
 
 

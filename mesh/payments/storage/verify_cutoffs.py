@@ -3,8 +3,6 @@
 A revocation may be read after the logs that it affects, even from another file, so results are computed last.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 

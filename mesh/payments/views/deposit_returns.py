@@ -1,7 +1,5 @@
 """The deposit returns of a device, of a bar and of the event (spec/check.md, "Deposit returns")."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from mesh.core.certificate import DeviceCertificate

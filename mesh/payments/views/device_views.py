@@ -4,13 +4,11 @@ Running devices, start-up replay and the simulator all fold through :class:`Devi
 needs an attribute there, and a row in `_REPLAYED_FOLDS` or, if its entries are frequent, in `_TABLE_FOLDS`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesh.core.bundle_key import may_hold_card_key
 from mesh.core.certificate import DeviceCertificate, VenueRoot
@@ -296,7 +294,7 @@ def _fold_check_response(views: DeviceViews, entry: _ControlEntry) -> None:
     views.approvals.fold_response(entry.body)
 
 
-_Folds: TypeAlias = dict[int, Callable[[DeviceViews, _ControlEntry], object]]
+type _Folds = dict[int, Callable[[DeviceViews, _ControlEntry], object]]
 
 _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.VENUE_CHANGE: lambda views, entry: views.venue.fold(*entry.with_roles),

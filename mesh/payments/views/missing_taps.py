@@ -1,9 +1,6 @@
 """Search a device's views and stored entries for missing taps (:mod:`mesh.payments.views.wristbands.gap_search`)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
-from typing import TypeAlias
 
 from mesh.core.entry import decode_entry, entry_id
 from mesh.payments.entries.tap_body import TapBody, decode_tap
@@ -11,7 +8,7 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.wristbands.witnesses import WristbandSource
 
-ReadEntry: TypeAlias = Callable[[bytes, int], Iterable[bytes]]
+type ReadEntry = Callable[[bytes, int], Iterable[bytes]]
 """Returns the encoded entries at a log id and seq."""
 
 

@@ -1,7 +1,5 @@
 """How much of an account a bank payout may pay now, and why it is held back (spec/money.md, "What is payable")."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final

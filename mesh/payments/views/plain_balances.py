@@ -5,8 +5,6 @@ that equals the one of :func:`mesh.payments.views.payable.assess_payable`. So a 
 impossible for these wristbands, or exclude them here.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

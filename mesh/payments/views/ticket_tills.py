@@ -1,7 +1,5 @@
 """The tills that may load credit, and what is known about them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from mesh.core.certificate import DeviceCertificate

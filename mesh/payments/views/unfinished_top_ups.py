@@ -5,8 +5,6 @@ A reader lists them when it closes or shuts down. A till also lists a top-up as 
 payment, so the guest is credited even if that till never closes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from typing import Final, NamedTuple
 

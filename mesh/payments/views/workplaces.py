@@ -1,7 +1,5 @@
 """The bars that a register has worked for, by its own logs (docs/spec/bars.md). An empty name means no bar."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ A checkpoint is committed only when the entries that it covers are durable; othe
 A failed write costs time at the next start but no data, so it raises a warning and the device keeps running.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Generator, Iterator
 from contextlib import closing

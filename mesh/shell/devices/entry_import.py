@@ -4,8 +4,6 @@ A request is CBOR `[[genesis, [entry, ...], is_signed], ...]`. The command has v
 running reader need not. Only the owner of the device's keys and stores can write to its spool.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial

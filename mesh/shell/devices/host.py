@@ -5,14 +5,12 @@ A :class:`Host` passes events to the sans-I/O node, executes the resulting effec
 :mod:`mesh.node` is another. Networking is optional; :mod:`mesh.shell.net.network` attaches it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
 from functools import partial
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import trio
 
@@ -46,8 +44,6 @@ from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.alerts import Alerts
 from mesh.shell.system.runtime import Runtime
 
-_Result = TypeVar("_Result")
-_Host = TypeVar("_Host", bound="Host")
 _REBUILDING: Final = "Rebuilding the checkpoint"
 
 
@@ -177,10 +173,10 @@ class Host(ABC):
             self.own_logs.add(appended.log_id)
             self.post(events.OwnAppended(appended.run))
 
-    async def with_pen(self, work: Callable[[LogWriter], _Result]) -> _Result:
+    async def with_pen[Result](self, work: Callable[[LogWriter], Result]) -> Result:
         """Run `work` in a thread with the writer of own.db, publish what it appended, and return its result."""
 
-        def write() -> _Result:
+        def write() -> Result:
             with self.pen() as writer:
                 return work(writer)
 
@@ -189,11 +185,13 @@ class Host(ABC):
         finally:
             self.tell_of_own()
 
-    async def read_own(self, work: Callable[[BatchStore], _Result]) -> _Result:
+    async def read_own[Result](self, work: Callable[[BatchStore], Result]) -> Result:
         """Run a query, such as `BatchStore.intents`, on own.db in a thread."""
         return await self.surroundings.in_thread(partial(work, self._own_reader), limiter=self._own_limiter)
 
-    async def read_store(self, log_id: bytes, work: Callable[[BatchStore], _Result], *, hurry: bool = True) -> _Result:
+    async def read_store[Result](
+        self, log_id: bytes, work: Callable[[BatchStore], Result], *, hurry: bool = True
+    ) -> Result:
         """Run `work` in a thread on a read-only connection to the store that has the log, and return its result.
 
         Queued writes are committed first: immediately with `hurry`, otherwise at the next regular group commit.
@@ -464,14 +462,14 @@ class RebuildCallback(Protocol):
 
 
 @asynccontextmanager
-async def open_host(
+async def open_host[HostT: "Host"](
     identity: Identity,
-    create: Callable[[DeviceFiles], _Host],
+    create: Callable[[DeviceFiles], HostT],
     *,
     program: str | None,
     runtime: Runtime,
     progress: RebuildCallback | None,
-) -> AsyncIterator[_Host]:
+) -> AsyncIterator[HostT]:
     """Load a host from its directory, which the caller has locked, and run it for the duration of the block.
 
     Args:
@@ -481,7 +479,7 @@ async def open_host(
     """
     with open_device_files(identity, runtime, program) as files:
 
-        async def load(label: str, reason: str) -> tuple[_Host, list[events.Effect]]:
+        async def load(label: str, reason: str) -> tuple[HostT, list[events.Effect]]:
             host = create(files)
             # A terminal draws only the steps that begin in the main thread.
             with show_step(label) if progress is None else nullcontext(partial(progress, reason=reason)) as update:

@@ -1,9 +1,6 @@
 """The notices that a host gives about links and trust, whatever its application."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.revocation import RevocationStatement
@@ -62,6 +59,6 @@ class PeerInSync:
     seconds: float
 
 
-HostNotice: TypeAlias = (
+type HostNotice = (
     DownloadPlanned | ForkDetected | OperatorNote | PeerConnected | PeerDisconnected | PeerInSync | RevocationReceived
 )

@@ -5,8 +5,6 @@ Under the GIL, background work delays every stage of a tap. Tasks that receive, 
 and does not collect garbage.
 """
 
-from __future__ import annotations
-
 import gc
 import math
 import sys

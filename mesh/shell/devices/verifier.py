@@ -5,8 +5,6 @@ for at most `_WAIT_S_MAX`. A bad signature found here is the fault of the author
 entry commits to it through the hash chain.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

@@ -20,8 +20,6 @@ A certificate is durable in the registry before the response is built, so a cras
 A registry restored from an old backup catches up from the mesh (mesh.office.registry_recovery).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass

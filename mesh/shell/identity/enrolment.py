@@ -1,7 +1,5 @@
 """The device's side of enrolment: create keys and a signing request, then install the authority's response."""
 
-from __future__ import annotations
-
 import secrets
 import shutil
 from pathlib import Path

@@ -12,8 +12,6 @@
 Private keys are generated on the device and never leave it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

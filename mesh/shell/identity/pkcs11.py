@@ -14,14 +14,12 @@ Token behaviour that shapes this module:
 :mod:`mesh.shell.identity.keys` imports this module lazily, because `python-pkcs11` is optional.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 import nacl.bindings
 import nacl.exceptions
@@ -57,7 +55,6 @@ _TOKEN_MISSING: Final = (
 _WRONG_PIN: Final = (errors.PinIncorrect, errors.PinInvalid, errors.PinLenRange)
 _NOTHING_SIGNED: Final = "Nothing was signed. Any interrupted tap is recovered when the program restarts"
 
-_Result = TypeVar("_Result")
 _token_thread = ThreadPoolExecutor(1, "pkcs11")
 _sessions: dict[tuple[str, bytes], pkcs11.Session] = {}
 """Sessions by (library, serial number). Global, because login state is per process (PKCS #11, 5.6)."""
@@ -215,7 +212,7 @@ def _find_key(uri: TokenUri, pin: str) -> tuple[SignMixin, object]:
     return private, public[Attribute.EC_POINT]
 
 
-def _call_token(uri: TokenUri, work: Callable[[], _Result]) -> _Result:
+def _call_token[Result](uri: TokenUri, work: Callable[[], Result]) -> Result:
     """Run `work` on the token thread, translating library errors into actionable ones."""
     try:
         return _token_thread.submit(work).result()

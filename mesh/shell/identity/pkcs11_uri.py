@@ -13,8 +13,6 @@
 * Other attributes are rejected, because ignoring one could select the wrong key.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

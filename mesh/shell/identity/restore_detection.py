@@ -8,8 +8,6 @@ Copying or unpacking a file changes its identity, so a key file without a matchi
 disk are not detected, nor are directories that predate these markers.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from enum import Enum
 from pathlib import Path

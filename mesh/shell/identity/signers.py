@@ -4,8 +4,6 @@ That guard is in-memory state, which a duplicate would not share. A signer there
 in a forked child process.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from typing import NoReturn, Protocol

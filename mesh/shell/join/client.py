@@ -1,12 +1,10 @@
 """Finds and authenticates the server that issued a join code."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import trio
 
@@ -19,7 +17,6 @@ from mesh.shell.net.network import Endpoint
 
 SEARCH_S: Final = 20.0
 """Timeout for discovering the server."""
-_Result = TypeVar("_Result")
 
 
 class WrongServer(PeerError):
@@ -27,15 +24,15 @@ class WrongServer(PeerError):
 
 
 @dataclass(frozen=True, slots=True)
-class JoinClient(Generic[_Result]):
+class JoinClient[Result]:
     """Runs an application's `exchange`, but only with a server whose certificate matches the code's pin."""
 
     code: JoinCode
     context: ssl.SSLContext
-    exchange: Callable[[JoinStream], Awaitable[_Result]]
+    exchange: Callable[[JoinStream], Awaitable[Result]]
     on_contact: Callable[[Endpoint], None]
 
-    async def run(self, at: Endpoint | None, interface: str | None) -> _Result | None:
+    async def run(self, at: Endpoint | None, interface: str | None) -> Result | None:
         """Join the server `at`, or one found by mDNS. Return None if no server was reached."""
         if at is not None:
             return await self._try_endpoint(at)
@@ -46,7 +43,7 @@ class JoinClient(Generic[_Result]):
                 failure = error  # Raised below, where no nursery wraps it in a group.
         raise failure
 
-    async def _search(self, announced: trio.MemoryReceiveChannel[list[Endpoint]]) -> _Result | None:
+    async def _search(self, announced: trio.MemoryReceiveChannel[list[Endpoint]]) -> Result | None:
         failure: PeerError | None = None
         deadline = trio.current_time() + SEARCH_S
         while True:
@@ -66,12 +63,12 @@ class JoinClient(Generic[_Result]):
             raise failure
         return None
 
-    async def _try_endpoint(self, endpoint: Endpoint) -> _Result | None:
+    async def _try_endpoint(self, endpoint: Endpoint) -> Result | None:
         self.on_contact(endpoint)
         try:
             with trio.fail_after(HANDSHAKE_S_MAX):
                 connection = await trio.open_tcp_stream(endpoint.host, endpoint.port)
-        except (OSError, trio.TooSlowError):
+        except OSError, trio.TooSlowError:
             return None
         async with aclosing(JoinStream(trio.SSLStream(connection, self.context))) as stream:
             await stream.handshake()

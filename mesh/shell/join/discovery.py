@@ -3,8 +3,6 @@
 Announcements are unauthenticated hints. The certificate pin in the join code authenticates the server.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress

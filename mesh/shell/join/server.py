@@ -1,11 +1,8 @@
 """Accepts join connections, and limits the guessing of codes."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 import trio
 
@@ -16,7 +13,7 @@ from mesh.errors import LocalError, PeerError, StorageError
 from mesh.shell.join.stream import JoinStream
 from mesh.shell.net.connection import ConnectionGuard
 
-Exchange: TypeAlias = Callable[[JoinStream, bytes, str], Awaitable[None]]
+type Exchange = Callable[[JoinStream, bytes, str], Awaitable[None]]
 """An application's part of a connection, given the client's unchecked secret and its address."""
 
 

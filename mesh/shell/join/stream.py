@@ -4,8 +4,6 @@ Only the server has a certificate. The client checks it against the pin in its c
 are never resumed.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Sequence
 from pathlib import Path

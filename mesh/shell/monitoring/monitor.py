@@ -5,13 +5,11 @@ briefly, then uses the previous samples of any that is late or has failed. A hun
 blocks a scrape nor accumulates work, and `tapmesh_collector_success` shows it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -30,8 +28,8 @@ COLLECTOR_SUCCESS: Final = Metric(
     "tapmesh_collector_success", "Whether a collector's samples are current; 0 if it failed or hangs.", ("collector",)
 )
 
-Collector: TypeAlias = Callable[[], Awaitable[Iterable[Sample]]]
-ReadinessCheck: TypeAlias = Callable[[], str | None]
+type Collector = Callable[[], Awaitable[Iterable[Sample]]]
+type ReadinessCheck = Callable[[], str | None]
 
 
 @dataclass(slots=True)

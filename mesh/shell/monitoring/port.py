@@ -1,7 +1,5 @@
 """The optional metrics port of a long-running program."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Metric definitions and their samples. Programs use these whether or not prometheus-client is loaded."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The causes of failed connections."""
 
-from __future__ import annotations
-
 import socket
 
 import trio

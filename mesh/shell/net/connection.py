@@ -4,8 +4,6 @@ Every server wraps its handlers in :class:`ConnectionGuard`, so none has to anti
 Storage errors still propagate, because the process must exit after a failed commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import TracebackType
 from typing import Final

@@ -1,7 +1,5 @@
 """Attributes failed connections to peers, and withdraws an error once any route reaches its peer."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Protocol
 

@@ -12,8 +12,6 @@ addresses or interfaces change. Its callbacks run in its own thread and only pas
 and filters them.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace

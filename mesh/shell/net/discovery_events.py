@@ -1,9 +1,6 @@
 """What discovery announces and reports. These types can be imported without loading zeroconf."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TypeAlias
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,4 +56,4 @@ class TooManyNames:
     name: str
 
 
-DiscoveryEvent: TypeAlias = PeerFound | PeerLost | NoNetwork | TooManyNames | OwnNameAnnounced
+type DiscoveryEvent = PeerFound | PeerLost | NoNetwork | TooManyNames | OwnNameAnnounced

@@ -7,8 +7,6 @@ Every process draws a random instance id and sends it after the TLS handshake. E
 * A peer ends our link because another instance of this device connected. After a restart nobody is left to read that.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Inbound connections: rate limits that keep a flood from delaying taps, the default port, and IPv6."""
 
-from __future__ import annotations
-
 import errno
 import math
 from collections import deque

@@ -4,8 +4,6 @@ IPv6 link-local addresses are used alongside IPv4, because they survive the loss
 only on request or when there is nothing else, so that programs on one machine still find each other.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Collection, Iterable
 from contextlib import suppress

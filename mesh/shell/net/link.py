@@ -1,7 +1,5 @@
 """The read and write tasks of an authenticated peer connection. :mod:`mesh.device.outbox` schedules the output."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final

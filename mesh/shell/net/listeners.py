@@ -4,8 +4,6 @@ After a power cut a device is often up before the router that assigns its addres
 is already bound needs no care: it accepts connections again when its address returns.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Callable
@@ -64,7 +62,7 @@ async def open_listeners(
         return [*listeners], listeners[0].socket.getsockname()[1]
     except UnicodeError as error:
         raise OSError(errno.EINVAL, "not a valid host name") from error
-    except (socket.gaierror, trio.TooSlowError):
+    except socket.gaierror, trio.TooSlowError:
         cause = "the name cannot be resolved"
     except OSError as error:
         if not is_missing_address(error):

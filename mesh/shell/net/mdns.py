@@ -4,8 +4,6 @@ A machine with containers has several mutually unreachable networks. Each respon
 that are valid on its network (section 6.2), and a peer's nearest address is tried first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from ipaddress import ip_address

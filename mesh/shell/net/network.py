@@ -4,8 +4,6 @@ This module opens and closes links. :mod:`mesh.replication.link_policy` decides 
 :mod:`mesh.replication.overlay`, driven by :mod:`mesh.shell.net.peer_manager`, decides which peers to dial and drop.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress

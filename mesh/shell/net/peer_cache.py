@@ -3,8 +3,6 @@
 It is disposable. A file that is damaged, or belongs to another device, counts as empty, and failed writes are ignored.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

@@ -3,8 +3,6 @@
 The policy deals in candidate names. This module looks them up in the address book, dials them and runs the timer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ recognises a probe by ALPN and answers it apart from its links. An earlier relea
 replace that of the running program. If there is such a link, the probe stops before it sends its certificate.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 import threading
@@ -15,7 +13,7 @@ from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -44,7 +42,6 @@ _PADDING: Final = ["-" * 250] * 12
 """Unused ALPN names that fill the first packets, so that even an unfinished handshake tests the path's MTU."""
 _LARGE_PACKETS_LOST: Final = "small packets arrive, but full-size packets do not"
 _FINISHED: Final = "this was a link test"
-_Result = TypeVar("_Result")
 
 
 class ProbeVerdict(Enum):
@@ -110,7 +107,7 @@ class _Connection:
                 yield message
         raise PeerError("it closed the connection")
 
-    def _retry(self, operation: Callable[[], _Result]) -> _Result:
+    def _retry[Result](self, operation: Callable[[], Result]) -> Result:
         while time.monotonic() < self._deadline:
             with suppress(ssl.SSLWantReadError):
                 return operation()
@@ -168,7 +165,7 @@ class Prober:
                 peer = parse_device_certificate(connection.tls.getpeercert(binary_form=True) or b"", self.identity.root)
             except TimeoutError:
                 raise
-            except (ssl.SSLCertVerificationError, PeerError):
+            except ssl.SSLCertVerificationError, PeerError:
                 return ProbeResult(
                     ProbeVerdict.OTHER_EVENT, "its certificate belongs to another event or another program"
                 )

@@ -3,8 +3,6 @@
 The report is not signed by the venue's root key, and a stolen device could send it. So it only warns.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import trio

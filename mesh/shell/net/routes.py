@@ -3,8 +3,6 @@
 An IPv6 scope names an interface of one machine during one boot. It is removed on the way in, and added on the way out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from ipaddress import IPv6Address, ip_address
 

@@ -3,8 +3,6 @@
 Only the kernel sees segments that are not readable yet. :mod:`mesh.replication.slow_links` interprets the figures.
 """
 
-from __future__ import annotations
-
 import math
 import socket
 import struct
@@ -60,6 +58,6 @@ class TcpMonitor:
         try:
             info = self._transport.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
             silent_ms, mean_us, deviation_us, acknowledged = _TCP_INFO.unpack(info)
-        except (OSError, struct.error):
+        except OSError, struct.error:
             return None
         return _Sample(LinkTiming(silent_ms / 1e3, (mean_us + 4 * deviation_us) / 1e6), acknowledged)

@@ -9,11 +9,9 @@ TLS 1.3 sends the client's certificate last, so a rejected client sees a success
 first application message confirms that it was accepted.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -38,7 +36,6 @@ PROBE_PROTOCOL: Final = "tapmesh/3+probe"
 """The ALPN name of a link test by `tapmesh doctor`."""
 INSTANCE_BYTES: Final = 16
 _NO_CHECK_TIME: Final = ssl.VerifyFlags(0x200000)
-_Stream = TypeVar("_Stream", bound=trio.abc.Stream)
 
 
 class HandshakeRefused(PeerError):
@@ -65,7 +62,9 @@ class SilentDisconnect(HandshakeRefused):
     """The client disconnected without sending anything, as port monitors do."""
 
 
-async def handshake(stream: TlsStream | trio.SSLStream[_Stream], root: VenueRoot) -> DeviceCertificate:
+async def handshake[Stream: trio.abc.Stream](
+    stream: TlsStream | trio.SSLStream[Stream], root: VenueRoot
+) -> DeviceCertificate:
     """Return the authenticated peer, or raise `PeerError`. The caller sets the deadline and closes the stream."""
     if stream.server_side and not await _peek_first_byte(stream.transport_stream):
         raise SilentDisconnect("the client disconnected without sending data")

@@ -5,8 +5,6 @@ renegotiation and for half-closed connections. Links use TLS 1.3 and end with th
 read never has to write, and a write never has to read.
 """
 
-from __future__ import annotations
-
 import ssl
 from typing import Final
 

@@ -3,8 +3,6 @@
 :class:`TlsTransport` is the real implementation. The simulator's uses in-memory streams (docs/adr/0046-simulators.md).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass

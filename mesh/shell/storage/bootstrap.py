@@ -8,8 +8,6 @@ Import is idempotent, and an older bundle changes nothing. The newest is saved i
 isolated device can keep selling after losing replica.db.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path

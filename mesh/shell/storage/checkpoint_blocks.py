@@ -5,12 +5,10 @@ key's record in the block with the highest number is the live one. A record is a
 without a value is a tombstone, which marks a deletion.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 from zlib import crc32
 
 import cbor2
@@ -23,9 +21,9 @@ _CHECKSUM_BYTES: Final = 4
 _FIELD_BITS: Final = 32
 _FIELD_MASK: Final = (1 << _FIELD_BITS) - 1
 
-Change: TypeAlias = tuple[str, bytes, bytes | None]
+type Change = tuple[str, bytes, bytes | None]
 """A table, a key, and the encoded value or None for a deletion."""
-Location: TypeAlias = int
+type Location = int
 """A record's block number, offset and size. They are packed, because there is one for every key."""
 
 

@@ -5,8 +5,6 @@ checksums. Opening reads the whole file, which detects a changed, stale or missi
 leaves the pages in the system's cache. Blocks after those that add up to the sum belong to an unfinished save.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Collection, Generator, Iterator

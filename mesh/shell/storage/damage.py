@@ -5,8 +5,6 @@
   sales, so it is quarantined on request (:mod:`mesh.payments.storage.quarantine`) and never deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

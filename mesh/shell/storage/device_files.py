@@ -1,7 +1,5 @@
 """Opening of a device's two stores and its checkpoint."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Only the batches that the checkpoint does not cover are folded, which also valid
 is reported as `StoreDamaged`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass

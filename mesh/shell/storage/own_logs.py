@@ -3,8 +3,6 @@
 :mod:`mesh.device.own_logs` tracks the log heads and builds the entries.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The check that own.db belongs to the device in whose directory it is."""
 
-from __future__ import annotations
-
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import LOG_ID_BYTES, entry_id

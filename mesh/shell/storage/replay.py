@@ -1,7 +1,5 @@
 """Reading of the stored batches that a checkpoint does not cover, with validation of their hash links."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -8,12 +8,10 @@ then reported as durable (docs/adr/0033). Every commit rewrites an index page fo
 traffic the queue is committed only just before each sync, unless somebody is waiting to read it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 import trio
 
@@ -23,7 +21,6 @@ from mesh.shell.storage.store import BatchStore
 from mesh.shell.storage.store_file import PAGE_BYTES
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, ThreadRunner
 
-_Result = TypeVar("_Result")
 _HURRY_BYTES: Final = 4 * 1024 * 1024
 _COALESCE_S: Final = 0.05
 """Writes accumulate for at least this long, unless they reach `_HURRY_BYTES` or a flush is requested."""
@@ -31,7 +28,7 @@ PROMPT_COMMITS: Final = 32
 """A burst of this many commits does not wait for a sync. The allowance recovers by one commit per `REPLICA_SYNC_S`."""
 
 
-Heights: TypeAlias = "dict[bytes, int]"
+type Heights = dict[bytes, int]
 """Log id -> highest seq that is stored contiguously from the genesis."""
 
 
@@ -112,7 +109,7 @@ class Replica:
             while self._synced < target:
                 await self._changed.wait()
 
-    async def read(self, work: Callable[[BatchStore], _Result], *, hurry: bool = True) -> _Result:
+    async def read[Result](self, work: Callable[[BatchStore], Result], *, hurry: bool = True) -> Result:
         """Run `work` in a thread on the reading connection, after :meth:`flushed`."""
         await self.flushed(hurry=hurry)
         return await self._in_thread(partial(work, self.reader), limiter=self._read_limiter)

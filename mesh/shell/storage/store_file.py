@@ -4,14 +4,12 @@ A failed commit raises :class:`~mesh.errors.StorageError` and must end the proce
 rows that were never synced. The next open checkpoints and truncates the WAL first.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 from urllib.parse import quote
 
 import apsw
@@ -271,7 +269,7 @@ class StoreFile:
             if self.db.in_transaction:  # SQLite ends it after some errors.
                 list(self.read("COMMIT"))
 
-    def read(self, sql: str, values: Sequence[object] = ()) -> Iterator[tuple[object, ...]]:
+    def read(self, sql: str, values: Sequence[Any] = ()) -> Iterator[tuple[object, ...]]:
         """Yield a query's rows. Raises :class:`StoreDamaged` for corruption and :class:`StorageError` otherwise."""
         try:
             yield from self.db.execute(sql, tuple(values))

@@ -4,12 +4,10 @@ A component registers a function that returns its current warnings. The function
 so a warning disappears with its cause and never has to be cleared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import islice
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from mesh.shell.system.output import Json
@@ -30,7 +28,7 @@ class Alert:
     """True if `doctor` should report NOT READY."""
 
 
-AlertSource: TypeAlias = Callable[[], Iterable[Alert]]
+type AlertSource = Callable[[], Iterable[Alert]]
 
 
 class Alerts:

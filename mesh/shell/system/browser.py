@@ -1,7 +1,5 @@
 """Open a page in the user's browser, without showing its access token to other users."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

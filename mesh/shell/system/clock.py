@@ -1,7 +1,5 @@
 """The kernel's wall clock and the system's time zone."""
 
-from __future__ import annotations
-
 import ctypes
 import sys
 import time

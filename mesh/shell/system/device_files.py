@@ -1,25 +1,23 @@
 """Character devices, such as USB printers and serial ports. Windows has none."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import trio
 
 if sys.platform == "win32":
-    DeviceStream: TypeAlias = Any
+    DeviceStream = Any
     TerminalError = OSError
 else:
     import fcntl
     import termios
     import tty
 
-    DeviceStream: TypeAlias = trio.lowlevel.FdStream
+    DeviceStream = trio.lowlevel.FdStream
     TerminalError = termios.error
 
 

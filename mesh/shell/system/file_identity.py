@@ -1,7 +1,5 @@
 """What tells a file from its copies: its birth time and its inode number, which copying does not preserve together."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import struct

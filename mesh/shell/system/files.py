@@ -7,8 +7,6 @@
 Windows cannot sync a directory, and has no modes: a file there is as private as its directory's access list.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import secrets

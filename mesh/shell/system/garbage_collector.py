@@ -4,8 +4,6 @@ With default settings, collection took a twelfth of the time of a bulk sync. Hal
 blocking the event loop for 25 ms.
 """
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import sys

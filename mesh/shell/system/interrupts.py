@@ -4,8 +4,6 @@ Python can raise `KeyboardInterrupt` where it cannot propagate: in a finaliser, 
 encoder. A command that reads many entries would ignore about one Ctrl-C in twenty.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

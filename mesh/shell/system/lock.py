@@ -4,8 +4,6 @@ Normally a second user is refused at once. While a program shares the directory 
 for their turn instead, and that program releases the lock whenever :func:`is_awaited` says so.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -4,8 +4,6 @@ A terminal gets neither, so that staff see no clutter. journald records the time
 prefix (sd-daemon(3)). A file or pipe gets both. Commands that are not long-running print plainly.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The level of each event that a program prints. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Final

@@ -1,19 +1,16 @@
 """Event output of long-running programs, as human-readable lines or JSON Lines."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 import click
 
 from mesh.shell.system.log_format import PROCESS_LOG, LogFormat, timestamp
 from mesh.shell.system.log_levels import LOG_EVENTS, Level, event_level
 
-Json: TypeAlias = "str | int | float | bool | None | Sequence[Json] | Mapping[str, Json]"
+type Json = str | int | float | bool | None | Sequence[Json] | Mapping[str, Json]
 
 
 @dataclass(slots=True)

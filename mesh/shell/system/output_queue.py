@@ -5,8 +5,6 @@ non-blocking mode has no effect on regular files. Failed writes are retried: a f
 pipe can get a new reader. When the queue overflows, the oldest lines are dropped and a notice takes their place.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

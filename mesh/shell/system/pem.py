@@ -1,7 +1,5 @@
 """PEM files as editors save them, with a byte order mark or in UTF-16, for libraries that expect ASCII."""
 
-from __future__ import annotations
-
 import os
 import ssl
 import sys

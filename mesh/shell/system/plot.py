@@ -1,7 +1,5 @@
 """Curves in braille dots for the terminal, drawn by plotille (docs/adr/0047)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 

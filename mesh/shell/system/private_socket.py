@@ -5,8 +5,6 @@ loopback port, to which any user can connect, so each request must begin with a 
 private file, which counts only while the server holds its lock: after a crash, a stranger may have the port.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import socket

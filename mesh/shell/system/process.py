@@ -1,7 +1,5 @@
 """This process's user, priority, limits and output encoding, which all work differently on Windows."""
 
-from __future__ import annotations
-
 import io
 import os
 import subprocess

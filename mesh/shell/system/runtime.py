@@ -4,8 +4,6 @@ A :class:`Runtime` is passed to `open_device` and exposed as `device.surrounding
 fully determined by its seed (docs/adr/0046-simulators.md).
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil
@@ -16,20 +14,19 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import Final, Protocol, TypeVar, cast
+from typing import Final, Protocol, cast
 
 import trio
 
-_Result = TypeVar("_Result")
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
 class ThreadRunner(Protocol):
     """A function that runs blocking work off the event loop, like `trio.to_thread.run_sync`."""
 
-    async def __call__(
-        self, work: Callable[[], _Result], *, limiter: trio.CapacityLimiter | None = None
-    ) -> _Result: ...
+    async def __call__[Result](
+        self, work: Callable[[], Result], *, limiter: trio.CapacityLimiter | None = None
+    ) -> Result: ...
 
 
 class _EagerLimiter:
@@ -48,7 +45,7 @@ class _EagerLimiter:
         self._limiter.release_on_behalf_of(borrower)
 
 
-async def _in_thread(work: Callable[[], _Result], *, limiter: trio.CapacityLimiter | None = None) -> _Result:
+async def _in_thread[Result](work: Callable[[], Result], *, limiter: trio.CapacityLimiter | None = None) -> Result:
     # `run_sync` is documented to accept any object with these two methods, although its annotation is narrower.
     eager = cast(trio.CapacityLimiter, _EagerLimiter(limiter or trio.to_thread.current_default_thread_limiter()))
     return await trio.to_thread.run_sync(work, limiter=eager)

@@ -1,7 +1,5 @@
 """Optional services of the long-running programs, which are loaded only when they are used."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from importlib.metadata import entry_points
 

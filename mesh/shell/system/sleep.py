@@ -3,8 +3,6 @@
 No program can keep a laptop awake once its lid is closed, or its battery is empty.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

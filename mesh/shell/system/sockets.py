@@ -1,7 +1,5 @@
 """Socket calls that differ between systems."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -1,7 +1,5 @@
 """Cancellable line reading from standard input. On Linux it needs no thread."""
 
-from __future__ import annotations
-
 import os
 import select
 import stat
@@ -20,7 +18,7 @@ _BACKLOG_BYTES_MAX: Final = 4 * 1024 * 1024
 """More than a pipe holds; stops a writer that never pauses from delaying the start for ever."""
 
 
-async def input_lines(descriptor: int = STANDARD_INPUT) -> AsyncGenerator[str, None]:
+async def input_lines(descriptor: int = STANDARD_INPUT) -> AsyncGenerator[str]:
     """Yield stripped lines until EOF, each truncated to `COMMAND_BYTES_MAX`.
 
     The descriptor is left in blocking mode: it may be a terminal that the shell, and our own output, share with us.

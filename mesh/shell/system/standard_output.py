@@ -4,8 +4,6 @@
 the final error message: a program that cannot print why it ends must still end, so that it can be restarted.
 """
 
-from __future__ import annotations
-
 import atexit
 import io
 import os

@@ -3,8 +3,6 @@
 The task that serves a tap sets the context variable :data:`TAP_DELAYS`. Only waits in that context are counted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar

@@ -5,8 +5,6 @@ durable. A concurrent reader blocks the checkpoint; that only causes a warning, 
 disk error in the previous run and a power cut in this one.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import sys
@@ -89,7 +87,7 @@ def has_damaged_header(wal: Path) -> bool:
         with wal.open("rb") as file:
             header = file.read(32)
         stated = struct.unpack(">2I", header[24:])
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return False
     first = second = 0
     for even, odd in struct.iter_unpack(">2I" if header[3] & 1 else "<2I", header[:24]):

@@ -8,8 +8,6 @@ So each thread of a `ThreadPoolExecutor` hands its tasks to a child process of i
 * If a worker fails for any reason, the caller runs that task itself. No result is ever assumed.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import subprocess
@@ -20,14 +18,11 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, suppress
 from functools import partial
 from queue import SimpleQueue
-from typing import Any, Final, Generic, NamedTuple, TypeVar, cast
+from typing import Any, Final, NamedTuple, cast
 
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.process import available_cores, lower_priority, shielded_from_ctrl_c
 from mesh.version import VERSION
-
-_Label = TypeVar("_Label")
-_Result = TypeVar("_Result")
 
 SERIAL_ENTRIES: Final = 20_000
 """The caller does this much itself before it starts workers, which takes about as long."""
@@ -42,18 +37,18 @@ _GREETING: Final = f"tapmesh {VERSION}\n".encode()
 """A worker loads the installed code, which may have been upgraded since its caller started."""
 
 
-class Task(NamedTuple, Generic[_Label, _Result]):
-    label: _Label
+class Task[Label, Result](NamedTuple):
+    label: Label
     """Stays with the caller, and is yielded with the result."""
-    work: Callable[[], _Result]
+    work: Callable[[], Result]
     """Has no side effects. From `TASK_ENTRIES_MIN` on, it and its result must be picklable."""
     entries: int = 0
     """Its size, as the number of log entries that it handles."""
 
 
-def run_on_all_cores(tasks: Iterable[Task[_Label, _Result]]) -> Generator[tuple[_Label, _Result]]:
+def run_on_all_cores[Label, Result](tasks: Iterable[Task[Label, Result]]) -> Generator[tuple[Label, Result]]:
     """Yield each label with its result, in order, reading a few tasks ahead. Closing it ends the workers."""
-    with closing(_Pool[_Label, _Result](min(available_cores(), _WORKERS_MAX))) as pool:
+    with closing(_Pool[Label, Result](min(available_cores(), _WORKERS_MAX))) as pool:
         remaining = iter(tasks)
         while True:
             try:
@@ -68,15 +63,15 @@ def run_on_all_cores(tasks: Iterable[Task[_Label, _Result]]) -> Generator[tuple[
         yield from pool.drain()
 
 
-class _Pool(Generic[_Label, _Result]):
+class _Pool[Label, Result]:
     def __init__(self, cores: int) -> None:
         self._cores, self._entries = cores, 0
-        self._pending = deque[tuple[Task[_Label, _Result], Future[_Result] | None]]()
+        self._pending = deque[tuple[Task[Label, Result], Future[Result] | None]]()
         self._threads = ThreadPoolExecutor(cores, "worker")
         self._workers: list[_Worker] = []
         self._idle = SimpleQueue[_Worker]()
 
-    def submit(self, task: Task[_Label, _Result]) -> None:
+    def submit(self, task: Task[Label, Result]) -> None:
         is_large = task.entries >= TASK_ENTRIES_MIN
         self._entries += task.entries if is_large else 0
         if not is_large or self._entries <= SERIAL_ENTRIES or not self._start_workers():
@@ -96,13 +91,13 @@ class _Pool(Generic[_Label, _Result]):
         queued = [task.entries for task, reply in self._pending if reply is not None]
         return len(queued) > self._cores and sum(queued) > self._cores * _QUEUED_ENTRIES_PER_WORKER
 
-    def pop(self) -> tuple[_Label, _Result]:
+    def pop(self) -> tuple[Label, Result]:
         task, reply = self._pending.popleft()
         if reply is None or reply.exception() is not None:
             return task.label, task.work()
         return task.label, reply.result()
 
-    def drain(self) -> Generator[tuple[_Label, _Result]]:
+    def drain(self) -> Generator[tuple[Label, Result]]:
         while self._pending:
             yield self.pop()
 
@@ -122,10 +117,10 @@ class _Pool(Generic[_Label, _Result]):
                     self._idle.put(self._workers[-1])
         return bool(self._workers)
 
-    def _ask(self, request: bytes) -> _Result:
+    def _ask(self, request: bytes) -> Result:
         worker = self._idle.get()
         try:
-            return cast("_Result", pickle.loads(worker.ask(request)))
+            return cast(Result, pickle.loads(worker.ask(request)))
         finally:
             self._idle.put(worker)
 

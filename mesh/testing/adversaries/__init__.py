@@ -11,8 +11,6 @@ invariants in :mod:`mesh.testing.invariants` must hold despite them. Start readi
 * `keys` covers revoked devices, restored backups and cloned disks.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.kinds import Role

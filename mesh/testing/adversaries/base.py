@@ -4,8 +4,6 @@ An adversary has a valid certificate and runs the production node, so peers acce
 methods to misbehave over ordinary links. They stop creating entries after the safety phase but keep lying to peers.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -8,8 +8,6 @@ Those branches grow at different times, so their heights alone usually reveal th
 equivocator therefore also leaves *balanced forks*: short logs whose two branches have the same height for ever.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from functools import partial
 from typing import Final

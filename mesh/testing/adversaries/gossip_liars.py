@@ -1,7 +1,5 @@
 """Adversaries that abuse the gossip protocol with false announcements, unanswered requests or floods."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -4,8 +4,6 @@ The last two are operator mistakes rather than attacks. Every start opens new lo
 devices remain honest and must not be accused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -5,8 +5,6 @@ seconds after each violation, the adversary checks the link itself rather than t
 `GroundTruth.tolerated_violations` if it is still open.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Adversaries that misuse their signing key to forge sales or fork logs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -4,8 +4,6 @@ The batches are well-formed, correctly chained and signed, so peers store them. 
 which :mod:`mesh.testing.invariants.audit` verifies entry by entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final

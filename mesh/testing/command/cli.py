@@ -1,7 +1,5 @@
 """The `tapmesh sim` command: run a scenario, report invariant violations and optionally shrink a failing scenario."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

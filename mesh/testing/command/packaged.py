@@ -1,7 +1,5 @@
 """Lookup of scenarios by packaged name (`full-chaos`) or file path."""
 
-from __future__ import annotations
-
 import difflib
 from importlib.resources import files
 from pathlib import Path

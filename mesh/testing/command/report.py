@@ -1,7 +1,5 @@
 """Text and JSON output of `tapmesh sim`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, fields, replace

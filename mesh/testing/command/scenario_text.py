@@ -1,7 +1,5 @@
 """Serialisation of scenarios to TOML, omitting default values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import MISSING, fields, is_dataclass
 from typing import Any

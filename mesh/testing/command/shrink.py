@@ -5,19 +5,17 @@ zone or half of the guests, and is repeated for as long as the failure persists.
 or the run budget is spent. The result is only a local minimum, because every change also alters later random draws.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from mesh.testing.scenario import BadScenario, CourierConfig, Scenario, ZoneConfig, validate_scenario
 
 DEFAULT_TRIES: Final = 150
 DURATION_S_MIN: Final = 10.0
 
-Transform: TypeAlias = Callable[[Scenario], Scenario]
+type Transform = Callable[[Scenario], Scenario]
 
 
 @dataclass(frozen=True, slots=True)

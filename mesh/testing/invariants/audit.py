@@ -10,8 +10,6 @@ The views are under test, so the oracle must not rely on them. Every tap that a 
 * Voids refer to a valid sale of the same device and wristband, and together do not exceed it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final

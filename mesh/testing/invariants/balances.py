@@ -1,7 +1,5 @@
 """Part of the money-conserved invariant: each wristband has what its guest paid in and has not spent."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final

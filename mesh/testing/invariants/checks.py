@@ -4,8 +4,6 @@ Each checker compares the logs, views and ledger with the independently recorded
 :class:`mesh.testing.venue_sim.ground_truth.GroundTruth`, and yields one message per violation.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The truth is the simulator's own: which devices are on, which can reach each other, and whether the ledger answers.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The grants-current invariant: the ledger allows no amount on a record that a bar with its logs would decline."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from gateway.settlement.sqlite_store import SqliteLedger

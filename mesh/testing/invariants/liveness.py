@@ -4,8 +4,6 @@ Equal logs do not prove this: every device may store every acknowledgement and s
 guest with a new wristband visits each bar, and the sale is followed to the ledger and back. See docs/design/checks.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ Staff close the bars at the end of each night and restart them in between, while
 asked for its verdict each second, and the answer is compared with the order in which the bars committed their entries.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -3,8 +3,6 @@
 Who can reach whom follows from the simulated network alone. The check knows nothing of zones, roles or links.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The registers-agree invariant: each register's log matches its drawer, bank card terminal and served orders."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from mesh.testing.venue_sim.cash_drawer import reconcile_register

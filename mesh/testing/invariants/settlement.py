@@ -1,7 +1,5 @@
 """The settled-whole invariant: the ledger and its acknowledgements match the devices' logs."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The updates-agree invariant: standing updates decline what all the logs decline, and nothing else."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The state of a simulated guest, and of one visit to a checkout."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from mesh.core.kinds import Operation

@@ -1,7 +1,5 @@
 """The bootstrap bundle that devices receive at enrolment: venue configuration, certificates and first bundle key."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from mesh.core.bundle_key import KeyName, encode_sealed_keys, key_id, may_hold_bundle_key, seal_for

@@ -4,13 +4,11 @@ The terminal usually approves or declines promptly. Sometimes it responds unclea
 display shows the result. It runs on a battery, so it completes a charge even if the register loses power.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.testing.virtual.clock import VirtualClock
 from reader.bank_cards.worker import STILL_BUSY
@@ -20,7 +18,7 @@ RESPONSE_S: Final = (0.5, 2.5)
 LATE_RESPONSE_S: Final = (9.0, 30.0)
 """Longer than staff waits before cancelling."""
 
-ChargeResponse: TypeAlias = CardCharged | CardNotCharged | CardResultUnknown
+type ChargeResponse = CardCharged | CardNotCharged | CardResultUnknown
 
 
 class TerminalBehaviour(Enum):

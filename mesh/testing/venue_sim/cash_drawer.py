@@ -4,8 +4,6 @@ The record is derived from what guests hand over and what screens show, never fr
 compares the register's log with it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final

@@ -3,14 +3,12 @@
 NFC reads and writes take time. Removing the wristband or cutting the power during a write tears it at a random byte.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.payments.device.connection import Connection
@@ -42,9 +40,7 @@ WRITE_S: Final = (0.020, 0.060)
 READ_BACK_S: Final = (0.008, 0.020)
 TICK_S: Final = 0.25
 
-StaffInput: TypeAlias = (
-    events.Cancel | events.Served | events.NotServed | Pay | events.CardCharged | events.CardNotCharged
-)
+type StaffInput = events.Cancel | events.Served | events.NotServed | Pay | events.CardCharged | events.CardNotCharged
 
 
 @dataclass(slots=True)

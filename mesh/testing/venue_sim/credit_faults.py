@@ -3,8 +3,6 @@
 Each is a scripted episode. If another fault or a declined tap spoils it, it starts over with another guest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Final

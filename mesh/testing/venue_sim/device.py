@@ -4,8 +4,6 @@ Each boot starts a `SimProcess`, a peer manager and, on bars and tills, a checko
 write in progress, loses unsynced disk writes and resets all connections.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Protocol

@@ -5,8 +5,6 @@ found a target such as a live link or a running device. Otherwise it is retried.
 fires, because that fault was not tested.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final

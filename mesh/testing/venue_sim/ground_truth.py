@@ -1,7 +1,5 @@
 """The test oracle: a record of what happened in a simulation, kept independently of the devices' logs."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ A courier stays until the page names a stop, and skips one where nothing answers
 confirmations, so the devices write those too, on a simplified schedule.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from typing import Final

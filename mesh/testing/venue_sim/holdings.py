@@ -1,7 +1,5 @@
 """A running simulated device as the night report sees it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from mesh.core.chain import EntryBatch, Genesis, validate_batch

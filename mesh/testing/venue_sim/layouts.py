@@ -1,10 +1,8 @@
 """Random layouts of a venue's network, each of which lasts until the reachability check has its result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import combinations
-from typing import Final, TypeVar
+from typing import Final
 
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World
@@ -12,7 +10,6 @@ from mesh.testing.venue_sim.world import World
 STAR_SHARE: Final = 0.2
 CLIENT_ISOLATION_SHARE: Final = 0.15
 ROAMING_SHARE: Final = 0.15
-_Item = TypeVar("_Item")
 
 
 class Layouts:
@@ -85,7 +82,7 @@ class Layouts:
             device.boot()
         self._world.heal()
 
-    def _some(self, items: Iterable[_Item], share: float = 0.4) -> list[_Item]:
+    def _some[Item](self, items: Iterable[Item], share: float = 0.4) -> list[Item]:
         return [item for item in items if self._rng.random() < share]
 
 

@@ -8,8 +8,6 @@ stricter than these rules but never more lenient:
 * Without an ALLOWED response, a sale or payout must stay within the spending ceiling and the tap limit.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from mesh.core.kinds import Operation

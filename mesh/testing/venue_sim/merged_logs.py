@@ -1,7 +1,5 @@
 """The views of an imaginary bar that receives every entry as soon as any device has stored it."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

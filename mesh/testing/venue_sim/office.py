@@ -4,8 +4,6 @@ Key distribution, revocation cutoffs and configuration changes are production co
 simulated. Unlike a real office, this one stays connected between commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Final

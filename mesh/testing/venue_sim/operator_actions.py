@@ -4,8 +4,6 @@ Each action is a coroutine that starts at a random time in the safety phase, so 
 faults. It returns False if the venue has nothing to apply it to.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each process runs the production `Site` and heartbeat schedule. Only gateways have an uplink, so nobody takes over.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -8,8 +8,6 @@ The dialling end finishes its handshake first, and the listening end when the di
 alone whether to admit the other, so the two ends of crossing dials can see them in a different order.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A guest visits a checkout in their zone, staff rings up the order, and the guest
 to the screen: they retry, cancel, answer a prompt, leave or try another checkout.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -8,8 +8,6 @@ storage; an interrupted transfer starts over elsewhere.
 HTTP, the time that summaries take to transfer, and the records of which phone carries which chunk are not simulated.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from dataclasses import dataclass
 from functools import partial

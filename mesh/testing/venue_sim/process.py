@@ -4,8 +4,6 @@ This module replaces the threads, sockets and SQLite of `mesh.shell.devices` and
 effects of the production node, link policy and slow link detector.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import random

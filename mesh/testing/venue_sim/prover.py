@@ -1,7 +1,5 @@
 """Builds double-spend proofs in a simulated process, like `mesh.payments.running.prover`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final, Protocol

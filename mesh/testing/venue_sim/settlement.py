@@ -4,8 +4,6 @@ The ledger uses real SQLite, optionally on a simulated disk that loses power mid
 passed as objects; HTTP and TLS are covered by the system tests.
 """
 
-from __future__ import annotations
-
 import hashlib
 import random
 import shutil

@@ -4,8 +4,6 @@ Staff polls the screen and follows it until the order is complete, even across p
 recorded independently of the logs, in :mod:`mesh.testing.venue_sim.cash_drawer`.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable, Sequence

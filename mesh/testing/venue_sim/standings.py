@@ -1,7 +1,5 @@
 """Runs the production publisher of standing updates in virtual time, like `SettlementService.publish_standings`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

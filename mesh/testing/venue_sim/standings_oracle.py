@@ -11,8 +11,6 @@ violation, except in two cases, which are counted:
   bar cannot link such a record to the history, whereas its seq shows that another branch has passed it.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """The `false_receipt` fault: an attacker on the uplink who inflates the settlement service's acknowledgements."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from dataclasses import replace

@@ -1,10 +1,8 @@
 """Deferred signature verification in a simulated process, like `mesh.shell.devices.verifier`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.replication.events import SignatureFailed
 from mesh.replication.node import Node
@@ -15,7 +13,7 @@ from mesh.testing.virtual.store import MemoryStore
 VERIFY_AFTER_S: Final = 1.0
 """Only the last signature of a batch is verified on arrival. The others wait this long."""
 
-PendingBatch: TypeAlias = tuple[bytes, int, int, tuple[bytes, ...]]
+type PendingBatch = tuple[bytes, int, int, tuple[bytes, ...]]
 """A stored batch, as (log id, branch, first seq, entries)."""
 
 

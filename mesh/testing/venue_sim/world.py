@@ -4,8 +4,6 @@
 randomness derives from the scenario name and the seed, so a run is reproducible byte for byte.
 """
 
-from __future__ import annotations
-
 import hashlib
 import random
 import tempfile

@@ -1,7 +1,5 @@
 """A simulated wristband chip with two record slots, supporting torn writes, cloning and rollback."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

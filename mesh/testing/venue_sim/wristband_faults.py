@@ -1,7 +1,5 @@
 """Wristband faults: cloning, rollback, forgery, and consecutive torn writes at two bars."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -3,8 +3,6 @@
 As in production, a till computes a lost wristband's balance from its local logs. A finder may then try to spend it too.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol

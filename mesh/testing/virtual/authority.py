@@ -8,8 +8,6 @@
 For simulators and tests only: the private keys are derived from the names.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -10,17 +10,15 @@ Time is kept in integer microseconds so that it is identical on every platform. 
 the order in which they were scheduled.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 US_PER_S: Final = 1_000_000
 START_UNIX_MS: Final = 1_780_000_000_000
 """The wall-clock time at which every simulation starts."""
 
-Callback: TypeAlias = Callable[[], None]
+type Callback = Callable[[], None]
 
 
 class VirtualClock:

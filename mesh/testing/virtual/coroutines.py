@@ -4,16 +4,11 @@ Some production coroutines, such as the gateway's sender, await only their injec
 this module's awaitables, the coroutines run without trio.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Generator
-from typing import TypeAlias, TypeVar
 
 from mesh.testing.virtual.clock import VirtualClock
 
-_Result = TypeVar("_Result")
-
-Subscribe: TypeAlias = Callable[[Callable[[], None]], None]
+type Subscribe = Callable[[Callable[[], None]], None]
 """A function that registers the callback which resumes a coroutine."""
 
 
@@ -23,7 +18,7 @@ class Suspend:
     def __init__(self, subscribe: Subscribe) -> None:
         self.subscribe = subscribe
 
-    def __await__(self) -> Generator[Suspend, None, None]:
+    def __await__(self) -> Generator[Suspend]:
         yield self
 
 
@@ -37,8 +32,8 @@ async def wait_for(clock: VirtualClock, condition: Callable[[], object], poll_s:
         await sleep(clock, poll_s)
 
 
-def run_coroutine(
-    coroutine: Coroutine[Suspend, None, _Result], alive: Callable[[], bool], done: Callable[[_Result], None]
+def run_coroutine[Result](
+    coroutine: Coroutine[Suspend, None, Result], alive: Callable[[], bool], done: Callable[[Result], None]
 ) -> None:
     """Start a coroutine and pass its result to `done`. It is closed instead of resumed once `alive()` is false."""
 

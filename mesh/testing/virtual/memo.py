@@ -4,8 +4,6 @@ Hundreds of nodes receive the same batches, messages and acknowledgements. Decod
 bytes, so the nodes can share the results. The functions are patched by name in the modules that call them.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -8,8 +8,6 @@ Devices in a zone share its access point, and a backbone joins the zones. Either
 devices can be blocked.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable

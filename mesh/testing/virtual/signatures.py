@@ -7,8 +7,6 @@ certificates, continue to verify. :func:`shared_verification` keeps Ed25519 and 
 Patching works because PyNaCl and tapmesh both look the functions up on every call.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -7,19 +7,16 @@ cut may or may not survive. replica.db stores other devices' logs. Its writes ar
 Transactions are assumed to be atomic. The tests built on :mod:`mesh.testing.disk` verify that for the real stores.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from mesh.limits import REPLICA_SYNC_S
 from mesh.testing.virtual.clock import VirtualClock
 from mesh.testing.virtual.store import BatchPool, MemoryStore
 
-StoreUpdate: TypeAlias = Callable[[MemoryStore], None]
+type StoreUpdate = Callable[[MemoryStore], None]
 
 
 @dataclass(slots=True)

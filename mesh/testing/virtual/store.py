@@ -5,8 +5,6 @@ them and 300 replicas of a three-day festival need the memory of a few. Each tra
 a simulated power cut roll back unsynced writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

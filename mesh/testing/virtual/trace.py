@@ -4,8 +4,6 @@ A seed must give the same hash on every machine, Python version and `PYTHONHASHS
 read a real clock, used unseeded randomness or depended on set iteration order.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from collections.abc import Callable

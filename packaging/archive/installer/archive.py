@@ -1,7 +1,5 @@
 """The unpacked archive, and the virtual environment that is made from its wheels."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import sys
@@ -42,7 +40,7 @@ class Archive:
             if (environment / "build-id").read_text(encoding="ascii") != self._build_id:
                 return False
             _check_imports(environment)
-        except (OSError, Failed):
+        except OSError, Failed:
             return False
         return True
 

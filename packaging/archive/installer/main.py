@@ -8,8 +8,6 @@
 A failure in any step restores the old program. Data is never restored: that would lose the sales made in between.
 """
 
-from __future__ import annotations
-
 import fcntl
 import re
 import signal

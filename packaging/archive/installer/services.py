@@ -1,7 +1,5 @@
 """Restart tapmesh's systemd services, and find out whether they have started."""
 
-from __future__ import annotations
-
 import json
 import socket
 import struct
@@ -96,7 +94,7 @@ def reports_ready(path: Path, process: int) -> bool:
                 return False
             client.sendall(b"status\n")
             settlement = json.loads(response.readline()).get("settlement")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     # A settlement service answers even while it is still opening or rebuilding its ledger.
     return not settlement or settlement.get("standby") != "the ledger is being opened"

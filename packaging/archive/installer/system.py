@@ -1,7 +1,5 @@
 """Commands and crash-safe file operations."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from contextlib import suppress

@@ -4,8 +4,6 @@ Each version is a virtual environment that is never modified, because running pr
 the version on trial if there is one, and otherwise the current one. A trial exists only in /run, so a reboot ends it.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`python -m tests.simulators.people FIRST [LAST]`: run seeds of the checks that follow people."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from enum import Enum, IntEnum

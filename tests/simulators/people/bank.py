@@ -3,8 +3,6 @@
 This model imports nothing from the product. It reads the files as a bank would, and knows who holds each account.
 """
 
-from __future__ import annotations
-
 import csv
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Devices that exchange entries at once with all others in the same zone, and a gateway to the production ledger."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterator

@@ -1,19 +1,15 @@
 """Run and shrink the histories of every check that follows people. Each `search.py` draws its own from a seed."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from enum import Enum, IntEnum
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from mesh.testing.virtual.signatures import cheap_signatures
 from tests.simulators.people.truth import Violation
-
-_History = TypeVar("_History", bound=Any)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,16 +50,16 @@ def open_devices(build: Callable[..., Any], *arguments: object) -> Iterator[tupl
         yield devices, Path(directory)
 
 
-def shrink(
-    history: _History,
+def shrink[History: Any](
+    history: History,
     assertion: IntEnum,
-    run: Callable[[_History], Outcome],
+    run: Callable[[History], Outcome],
     simplify_step: Callable[[Any], Iterable[Any]] = lambda step: (),
-    simplify_history: Callable[[_History], Iterable[_History]] = lambda history: (),
-) -> _History:
+    simplify_history: Callable[[History], Iterable[History]] = lambda history: (),
+) -> History:
     """Remove steps, or try the simpler forms given, for as long as the history still violates the assertion."""
 
-    def first_failing(candidates: Iterable[_History]) -> _History:
+    def first_failing(candidates: Iterable[History]) -> History:
         return next((one for one in candidates if assertion in run(one).broken), history)
 
     while True:

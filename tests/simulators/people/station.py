@@ -1,14 +1,12 @@
 """A device of the people check: a simulated process, and the production checkout driven synchronously."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 from pathlib import Path
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from mesh.core.chain import EntryBatch, Genesis, validate_batch
 from mesh.core.entry import Entry, decode_entry
@@ -33,8 +31,6 @@ from tests.simulators.people.truth import ChipState, Deal, Wristband
 if TYPE_CHECKING:
     from mesh.payments.running.device import Device
     from mesh.payments.views.night.holdings import Holdings
-
-_Result = TypeVar("_Result")
 
 
 class Tear(Enum):
@@ -198,7 +194,7 @@ class Station:
     async def append(self, lane: Lane, kind: Kind, body: bytes) -> None:
         self.append_all([EntryDraft(lane, kind, body)])
 
-    async def with_pen(self, work: Callable[[Station], _Result]) -> _Result:
+    async def with_pen[Result](self, work: Callable[[Station], Result]) -> Result:
         return work(self)
 
     async def read_entry(self, log_id: bytes, seq: int) -> list[bytes]:
@@ -232,10 +228,10 @@ class Station:
                 yield validate_batch(log_id, [entry])
 
 
-def complete(command: Coroutine[object, None, _Result]) -> _Result:
+def complete[Result](command: Coroutine[object, None, Result]) -> Result:
     """Run a production coroutine that awaits only a `Station`, and therefore never suspends."""
     try:
         command.send(None)
     except StopIteration as stop:
-        return cast("_Result", stop.value)
+        return cast(Result, stop.value)
     raise AssertionError("the command waits for I/O")

@@ -5,8 +5,6 @@ happened at the counters and which devices have met, but never reads a log, an a
 are in cents, and positive in the guest's favour.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The devices and limits of one event. The office is also the gateway, and is always in zone 0."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from dataclasses import dataclass
 from functools import cache

@@ -4,8 +4,6 @@ The production chip drivers exchange commands with the chip emulator (`reader.ch
 removed, or the power cut, at any byte of a write. A screen counts as seen if the machine has power.
 """
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ Everything between the disk and the transport is production code: `open_device` 
 the network layer and the tap loop. Only the machine underneath is simulated.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """Scripted episodes, which inject each kind of fault into a calm venue so that no run depends on drawing it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Convergence and end-of-run checks of the shell simulator."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass

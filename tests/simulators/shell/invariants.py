@@ -12,8 +12,6 @@ Checked at the end, by :mod:`tests.simulators.shell.final_checks`:
 * Every device reports every double spend, and no other wristband is blocked.
 """
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence

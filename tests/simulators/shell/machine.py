@@ -7,14 +7,12 @@ Power can be lost between two jobs or before any disk operation. The disk, displ
 so nothing that the program does while it is being cancelled has any effect.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -37,8 +35,6 @@ CHECKPOINT_ENTRIES: Final = (4, 16, 64)
 OPERATION_S: Final = 0.00002
 CACHE_SURVIVAL_PROBABILITY: Final = 0.7
 """Probability that data from a failed sync is still in the page cache when the next process starts."""
-
-_Result = TypeVar("_Result")
 
 
 @dataclass(slots=True)
@@ -174,12 +170,12 @@ class SimMachine:
         work()
         return lambda: None
 
-    async def _in_thread(
+    async def _in_thread[Result](
         self,
-        work: Callable[[], _Result],
+        work: Callable[[], Result],
         *,
         limiter: trio.CapacityLimiter | None = None,
-    ) -> _Result:
+    ) -> Result:
         async with AsyncExitStack() as stack:
             if limiter is not None:
                 await stack.enter_async_context(limiter)

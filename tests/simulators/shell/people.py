@@ -1,7 +1,5 @@
 """Guests and staff in the shell simulator. They ring up orders, present wristbands and react to the screen."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from enum import Enum, auto

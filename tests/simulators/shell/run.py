@@ -14,8 +14,6 @@ Unlike the venue simulator, this one uses the real stores, links and tap loop. I
 mDNS and the NFC radio (docs/adr/0046-simulators.md).
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """The script of a shell simulation: its devices, guests and faults, randomised by the seed."""
 
-from __future__ import annotations
-
 import random
 from contextlib import ExitStack
 from dataclasses import replace

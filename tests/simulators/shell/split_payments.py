@@ -4,11 +4,9 @@ Unlike in :mod:`mesh.testing.venue_sim.split_payments`, staff makes no random ch
 each disk operation in turn and compare the results.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -35,7 +33,7 @@ POLL_S: Final = 0.8
 """Two polls of the tap loop: enough to process a command and detect a removed wristband."""
 VERDICT_TIMEOUT_S: Final = 4.0
 
-ScriptedPayment: TypeAlias = "EmulatedWristband | Pay"
+type ScriptedPayment = EmulatedWristband | Pay
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,8 +8,6 @@ ends, as with TCP. A reset ends a stream at a random byte, after delivering ever
 power, its peers see either silence or a reset.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import AsyncIterator, Iterable, Sequence

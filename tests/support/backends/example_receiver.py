@@ -1,7 +1,5 @@
 """A device with recorded sales, and the example receiver from docs/administration/backends.md running on loopback."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Starts a gateway process that delivers to a backend, and waits for its queue."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.backends.example_receiver import Bar

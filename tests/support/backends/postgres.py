@@ -1,7 +1,5 @@
 """A PostgreSQL server as a backend, and sample events to deliver to it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 

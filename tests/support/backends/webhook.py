@@ -1,7 +1,5 @@
 """A TLS certificate and a venue configuration for webhook tests."""
 
-from __future__ import annotations
-
 import ipaddress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

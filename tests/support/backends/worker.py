@@ -1,7 +1,5 @@
 """An in-process delivery worker, and a scripted webhook receiver."""
 
-from __future__ import annotations
-
 import hmac
 import json
 import random

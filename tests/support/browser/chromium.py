@@ -4,8 +4,6 @@
 (docs/adr/0003-tests.md). Protocol: https://chromedevtools.github.io/devtools-protocol/
 """
 
-from __future__ import annotations
-
 import json
 import os
 import queue

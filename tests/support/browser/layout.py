@@ -1,7 +1,5 @@
 """Layout checks for clipped text and undersized touch targets."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final

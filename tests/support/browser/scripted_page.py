@@ -3,8 +3,6 @@
 The page's files are served on loopback. Only the WebSocket and the JSON routes are stubbed, in the browser.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator, Sequence

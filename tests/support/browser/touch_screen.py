@@ -1,7 +1,5 @@
 """A page object for the reader's touch screen."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Staff phones in a real browser, and the disconnected bars between which they carry entries."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field

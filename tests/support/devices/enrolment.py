@@ -1,7 +1,5 @@
 """Enrols test devices on disk with a real authority, without creating their stores."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from mesh.core.enrolment import make_response

@@ -1,7 +1,5 @@
 """An in-process join server, with a recording proxy and an impostor server."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """Latency telemetry, and the view that folds it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from mesh.core.chain import parse_genesis, validate_batch

@@ -1,7 +1,5 @@
 """Writes a test venue to disk in the layout that `tapmesh venue` expects."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from cryptography import x509

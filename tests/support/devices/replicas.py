@@ -1,7 +1,5 @@
 """Devices whose replicas already contain given logs."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import apsw

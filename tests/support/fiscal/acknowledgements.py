@@ -1,7 +1,5 @@
 """Builds the fiscal acknowledgement of a log."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.payments.formats.fiscal_mark import FiscalMark, FiscalState

@@ -1,7 +1,5 @@
 """Sample company files and venue settings for the fiscal journal."""
 
-from __future__ import annotations
-
 from gateway.fiscal.company import EXAMPLE
 from tests.support.rules import make_config
 

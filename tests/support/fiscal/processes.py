@@ -1,7 +1,5 @@
 """The fiscal agent and the mock fiscal API as real processes, with one register."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Sample sales, and the fiscal records made from them."""
 
-from __future__ import annotations
-
 from typing import Final
 from zoneinfo import ZoneInfo
 

@@ -1,7 +1,5 @@
 """Fixed requests to the fiscal API, with their signature and hashes."""
 
-from __future__ import annotations
-
 import json
 from copy import deepcopy
 from typing import Final

@@ -1,7 +1,5 @@
 """In-process simulation of a register, its fiscal agent and the mock fiscal API, in virtual time."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from contextlib import ExitStack

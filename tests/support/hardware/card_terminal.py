@@ -1,7 +1,5 @@
 """The card terminal simulator as a process."""
 
-from __future__ import annotations
-
 from mesh.shell.net.network import Endpoint
 from tests.support.processes.commands import CARD_TERMINAL
 from tests.support.processes.programs import Program

@@ -1,7 +1,5 @@
 """A private SoftHSM token."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fixtures for a reader process with an emulated NFC device and wristband."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from itertools import count
 from pathlib import Path

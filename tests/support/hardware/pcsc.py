@@ -4,8 +4,6 @@ vpcd listens on all addresses, so pcscd gets a network namespace and a /run of i
 /proc. The wristband also plays the reader's firmware, which answers the commands of class FF.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """A fake ESC/POS printer on trio, with the status bytes of its faults."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager

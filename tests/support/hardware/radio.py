@@ -1,7 +1,5 @@
 """A wristband image behind an emulated radio."""
 
-from __future__ import annotations
-
 import logging
 
 import nfc.clf

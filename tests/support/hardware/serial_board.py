@@ -3,8 +3,6 @@
 The board ignores data at the wrong baud rate. It changes its rate on the host's ACK after SetSerialBaudRate.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Wait for a reader to detect that a wristband was removed."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.support.processes.programs import Program

@@ -1,7 +1,5 @@
 """Random histories with many faults, as input for the ledger."""
 
-from __future__ import annotations
-
 import random
 from typing import Final
 

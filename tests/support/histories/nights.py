@@ -1,7 +1,5 @@
 """Hypothesis strategies for the logs of a whole night, and for the order in which they are delivered."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from contextlib import suppress

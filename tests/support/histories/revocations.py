@@ -1,7 +1,5 @@
 """Hypothesis strategies for revocations."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Random histories of deliveries, counts and sales of stock."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import Final

@@ -7,8 +7,6 @@ The model has rules version 1: the valid taps, on which all later versions build
 independent audit, which `tests/property/test_independent_audit.py` runs on the same histories.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from collections import defaultdict
@@ -85,7 +83,7 @@ def read(entry: bytes, log: LogWriter) -> list[Tap]:
     _, _, seq, _, _, _, body = cbor2.loads(entry[:-64])
     try:
         tap_id, operation, amount, witness, written, _, *about = cbor2.loads(body)
-    except (cbor2.CBORDecodeError, ValueError, TypeError):
+    except cbor2.CBORDecodeError, ValueError, TypeError:
         return []
     certificate = log.device.certificate
     shape = {3: [16], 6: [42]}.get(operation, [])

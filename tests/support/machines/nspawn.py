@@ -198,7 +198,7 @@ def _booted_init(cgroup):
             is_init = re.search(r"NSpid:.*\t1\n", Path(f"/proc/{pid}/status").read_text())
             if is_init and Path(f"/proc/{pid}/root/run/dbus/system_bus_socket").exists():
                 return int(pid)
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue
     return None
 

@@ -1,7 +1,5 @@
 """Avahi on a private message bus, as an independent mDNS client."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import threading

@@ -1,7 +1,5 @@
 """Minimal HTTP and WebSocket clients on trio, which can also send requests that a browser would not."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from typing import Any, Self

@@ -12,8 +12,6 @@ Nothing leaks, even after a crash: namespaces are anonymous, the process that ke
 input closes, and programs are killed when the test's process exits.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import shutil

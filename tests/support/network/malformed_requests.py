@@ -1,7 +1,5 @@
 """Malformed HTTP requests, and a raw client that sends them."""
 
-from __future__ import annotations
-
 import random
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Query the metrics port of a running program."""
 
-from __future__ import annotations
-
 import http.client
 import time
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A rate-limiting TCP proxy that models a slow uplink."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """A packet sniffer for the switches' namespace. It prints one JSON line per TCP connection attempt."""
 
-from __future__ import annotations
-
 import json
 import select
 import socket

@@ -1,7 +1,5 @@
 """Night reports for the dashboard's tests, and a real server that shows them."""
 
-from __future__ import annotations
-
 import random
 import threading
 from collections.abc import Iterator

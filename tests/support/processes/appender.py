@@ -1,7 +1,5 @@
 """A device program that appends entries as fast as it can, and reports each once it is durable."""
 
-from __future__ import annotations
-
 import click
 
 from mesh.commands.output import exit_on_error

@@ -1,7 +1,5 @@
 """Entry points of the commands under test, as `tests.support.processes.programs` takes them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 TAPMESH = "mesh.cli:main"

@@ -1,7 +1,5 @@
 """Set up an event with the real commands, and start its programs on loopback."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack
 from pathlib import Path

@@ -10,8 +10,6 @@ has one server per version, which forks a child for each datagram from :mod:`tes
 A child is killed when its client closes the status pipe, and when the pytest worker exits.
 """
 
-from __future__ import annotations
-
 import atexit
 import ctypes
 import gc

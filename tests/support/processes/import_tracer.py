@@ -1,7 +1,5 @@
 """A `tapmesh reader` wrapper that prints `{"event": "imported", ...}` whenever a module is loaded."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

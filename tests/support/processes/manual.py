@@ -1,7 +1,5 @@
 """Runs the commands of the manual on the machines of a virtual LAN."""
 
-from __future__ import annotations
-
 import os
 import queue
 import re

@@ -1,7 +1,5 @@
 """Start and observe nodes and couriers. They listen, dial and announce on 127.0.0.1 only."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Sequence

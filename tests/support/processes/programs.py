@@ -1,7 +1,5 @@
 """Run commands as real processes that print JSON lines. Tests wait for events, never for time to pass."""
 
-from __future__ import annotations
-
 import atexit
 import json
 import os
@@ -23,7 +21,7 @@ from itertools import cycle
 from pathlib import Path
 from tempfile import NamedTemporaryFile, TemporaryFile, mkdtemp
 from types import TracebackType
-from typing import Any, Final, Self, TypeAlias
+from typing import Any, Final, Self
 
 from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
@@ -39,7 +37,7 @@ _PORT_CYCLE: Final = cycle(secrets.SystemRandom().sample(_OWN_PORTS, len(_OWN_PO
 """Shuffled, so that two test runs on one machine seldom meet."""
 PYTHON: Final = sys.executable
 """The real interpreter, also while `launchers.fork_modules` replaces `sys.executable`."""
-Line: TypeAlias = dict[str, Any]
+type Line = dict[str, Any]
 _fork_servers: dict[Path, tuple[str, subprocess.Popen[bytes]]] = {}
 _starting_server = threading.Lock()
 

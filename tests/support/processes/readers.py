@@ -1,7 +1,5 @@
 """Real readers with emulated wristbands, each in its own network namespace."""
 
-from __future__ import annotations
-
 import queue
 import time
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """A device program that advertises all its logs, but serves only control logs until a line is typed."""
 
-from __future__ import annotations
-
 from unittest.mock import patch
 
 import click

@@ -3,8 +3,6 @@
 Usage: ``tests.support.processes.wrapper:enter PREFIX... -- MODULE:NAME ARGUMENTS...``
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

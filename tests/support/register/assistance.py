@@ -1,7 +1,5 @@
 """A copied wristband and a declined sale, for tests of the till's help page."""
 
-from __future__ import annotations
-
 from reader.tap.events import Red
 from tests.support.register.checkout import Chip, Counter, World, reds
 from tests.support.rules import make_wristbands_view

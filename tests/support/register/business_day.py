@@ -1,7 +1,5 @@
 """The worked example of a register's business day."""
 
-from __future__ import annotations
-
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Role
 from mesh.payments.entries.payment_methods import PaymentMethod

@@ -1,7 +1,5 @@
 """Enters orders and refunds at a checkout, and reads back their payments."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from mesh.payments.entries.payment_methods import PaymentMethod

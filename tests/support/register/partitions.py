@@ -10,8 +10,6 @@
     site.sync(a)                        # with the gateway, which forwards to the ledger
 """
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Sample price lists of any length."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.payments.entries.catalogue import Product

@@ -1,7 +1,5 @@
 """Stock test helpers: a price list, registers with cash sales, and an office that records deliveries."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from gateway.settlement_api import OfferedBatch

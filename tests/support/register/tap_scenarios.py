@@ -1,7 +1,5 @@
 """Registry of tap scenarios. Each is a test, and is replayed for transition and translation coverage."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from importlib import import_module
 from typing import Final

@@ -1,7 +1,5 @@
 """The German texts, and a pseudo-translation that exposes untranslated text."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

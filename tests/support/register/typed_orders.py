@@ -1,7 +1,5 @@
 """Typed orders and refunds against a published price list, without a register."""
 
-from __future__ import annotations
-
 from mesh.core.kinds import Role
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.payment_methods import PaymentMethod

@@ -1,7 +1,5 @@
 """Filler logs and batches for testing the frontier, ingester and fetch scheduler without a node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ The victim runs the production device and network on loopback. An attacker sends
 with a certificate of this or another venue.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -144,7 +142,7 @@ class RawLink:
         """Send bytes, tolerating a link that the victim has already closed."""
         try:
             await self.stream.send_all(data)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             return
 
     async def send_messages(self, messages: Sequence[Message]) -> None:

@@ -14,8 +14,6 @@ Each link delivers bytes in order, in arbitrary fragments. A broken link loses d
 end notices at a different time. Store reads complete asynchronously.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections import deque

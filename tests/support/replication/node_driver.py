@@ -7,10 +7,8 @@
     assert bar.hears(1, Want(log_id, target, ())) == [SentMessage(1, Missing(log_id, target))]
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.chain import EntryBatch, Genesis, encode_batch, parse_genesis, validate_batch
 from mesh.core.entry import Position
@@ -34,7 +32,7 @@ class SentMessage:
     message: Message
 
 
-DecodedEffect: TypeAlias = events.Effect | SentMessage
+type DecodedEffect = events.Effect | SentMessage
 
 
 class Effects(list[DecodedEffect]):

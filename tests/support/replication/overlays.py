@@ -4,8 +4,6 @@ Discovery reaches each device after a random delay. A dial takes milliseconds, o
 A device without power is detected only by the idle timeout. The production `LinkPolicy` admits the links.
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Runs the independent audit program, and compares its results with the ledger and the views."""
 
-from __future__ import annotations
-
 import importlib.util
 import random
 import ssl

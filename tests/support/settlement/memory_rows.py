@@ -1,7 +1,5 @@
 """In-memory ledger storage. Comparing it with SQLite shows that neither contains business rules."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -45,7 +43,7 @@ class MemoryRows(rows.NoPrefetch):
     def transaction(self) -> AbstractContextManager[None]:
         return nullcontext()
 
-    def held(self, kind: type[rows.CachedRow]) -> list[rows.CachedRow]:
+    def held[Held: rows.CachedRow](self, kind: type[Held]) -> list[Held]:
         return [row for _, row in sorted(self._tables[kind].items())]
 
     def logs_changed_from(self, changed: int) -> list[rows.LogRow]:

@@ -1,7 +1,5 @@
 """An event with a settlement service, and an online shop that uses its API."""
 
-from __future__ import annotations
-
 import http.client
 import json
 from contextlib import closing

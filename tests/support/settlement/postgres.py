@@ -9,8 +9,6 @@
         replica.fail_over()  # `server` is now the promoted replica, at the same address.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import secrets

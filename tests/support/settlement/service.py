@@ -1,7 +1,5 @@
 """A night's logs, and a client that uploads them to a settlement service."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The forwarding policy, against an in-memory model of the settlement service."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from itertools import accumulate
 from random import Random

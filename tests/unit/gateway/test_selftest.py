@@ -1,7 +1,5 @@
 """Preconditions and verdicts of `tapmesh selftest`, with a fake operator and ledger."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Sequence
 from contextlib import closing

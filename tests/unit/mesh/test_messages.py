@@ -1,7 +1,5 @@
 """Messages stay translatable through composition, copying and exceptions."""
 
-from __future__ import annotations
-
 import copy
 import json
 

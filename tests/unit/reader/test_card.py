@@ -1,7 +1,5 @@
 """The two-slot rules, including torn writes, and construction of the next wristband record."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The golden vectors of docs/spec/card.md: what any implementation must accept, and what it must reject."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

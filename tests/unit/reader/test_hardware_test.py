@@ -1,7 +1,5 @@
 """`tapmesh reader hardware-test` against emulated chips, including ones that misbehave or belong to an event."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Managers' adjustments, as docs/spec/money.md defines them. Part of the independent audit (`run.py`)."""
 
-from __future__ import annotations
-
 import unicodedata
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping

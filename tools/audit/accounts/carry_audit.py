@@ -1,7 +1,5 @@
 """Balances that follow a replaced wristband, as docs/spec/money.md defines them. Part of the audit (`run.py`)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Wristband histories and disputes under accounting rules version 4, implemented from docs/spec/money.md."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from hashlib import sha256

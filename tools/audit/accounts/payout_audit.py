@@ -1,7 +1,5 @@
 """Bank payouts and donations, as docs/spec/money.md defines them. Part of the independent audit (`run.py`)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 

@@ -12,8 +12,6 @@ The rules are in docs/spec/money.md, earlier-rules.md and sales.md, and the page
 `audit`. `signed_logs.py` verifies the entries, and each `*_audit.py` implements the part that it is named for.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import zipfile

@@ -3,8 +3,6 @@
 `run.py` authenticates the entries and decides which taps the ledger posts. Debits are positive.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -284,5 +282,5 @@ def split_line(line: Line, shares: Mapping[str, int]) -> Iterator[tuple[str, int
 def utc_hour(time_ms: int) -> str:
     try:
         return datetime.fromtimestamp(time_ms // 1000, UTC).strftime("%Y-%m-%dT%H:00Z")
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return "after 9999"

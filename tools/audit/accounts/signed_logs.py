@@ -1,7 +1,5 @@
 """Decode and verify certificates, logs, revocations and taps, implemented from docs/spec/."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
@@ -45,7 +43,7 @@ def matches(value: Any, schema: Any) -> bool:
     if isinstance(schema, range):
         return type(value) is int and value in schema
     if isinstance(schema, tuple):
-        return type(value) is list and len(value) == len(schema) and all(map(matches, value, schema))
+        return type(value) is list and len(value) == len(schema) and all(map(matches, value, schema, strict=True))
     if isinstance(schema, list):
         return type(value) is list and all(matches(item, schema[0]) for item in value)
     if isinstance(schema, set):
@@ -77,7 +75,7 @@ def parse(data: bytes, *schemas: Any) -> Any:
 def is_signed(key: bytes, signed: bytes, signature: bytes) -> bool:
     try:
         VerifyKey(key).verify(signed, signature)
-    except (BadSignatureError, ValueError):
+    except BadSignatureError, ValueError:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """Ticket credit, as docs/spec/tickets.md defines it. Part of the independent audit (`run.py`)."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ inverts each bit of a valid proof in turn, and prints the number of rejected var
 defines the format.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import struct
@@ -192,7 +190,7 @@ def flip_every_bit(proof_path: str, root_path: str) -> int:
             flipped = proof[:offset] + bytes([proof[offset] ^ (1 << bit)]) + proof[offset + 1 :]
             try:
                 verify_proof(flipped, root_pem)
-            except (InvalidProof, ValueError, TypeError, IndexError):
+            except InvalidProof, ValueError, TypeError, IndexError:
                 refused += 1
     print(json.dumps({"bytes": len(proof), "flips": len(proof) * 8, "refused": refused}))
     return 0 if refused == len(proof) * 8 else 1

@@ -1,7 +1,5 @@
 """Phones for the real courier page: windows of one headless Chromium, driven through its DevTools pipe."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import AsyncIterator

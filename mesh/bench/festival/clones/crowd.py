@@ -1,7 +1,5 @@
 """The rest of the festival: generated registers that sell to random guests, and reach the ledger directly."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from copy import deepcopy
 from itertools import count

@@ -4,8 +4,6 @@ Those hours pass in simulated time. The real ledger posts the sales and publishe
 acknowledgements and heartbeats follow their real schedules, so the backlog has the entries of a real one.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections import Counter
 from collections.abc import Callable

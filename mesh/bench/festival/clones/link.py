@@ -4,8 +4,6 @@ TLS passes through, so its bytes are measured. TCP and IPv4 are modelled: each s
 on its own. Nothing is lost, so a real link adds retransmissions.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -87,7 +85,7 @@ class Link:
                 ):
                     both.start_soon(self._transmit, client, server, self._up)
                     both.start_soon(self._transmit, server, client, self._down)
-        except* (OSError, trio.BrokenResourceError):
+        except* OSError, trio.BrokenResourceError:
             pass  # One side has gone. Closing the other passes that on.
         finally:
             self._connections.remove(scope)

@@ -1,7 +1,5 @@
 """Runs the clone rows: a real Server, the crowd's live sales, and real bars at the end of each row's path."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The clone row without a Server: only the taps that an empty phone carries between two bars can expose copies."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final

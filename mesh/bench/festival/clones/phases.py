@@ -1,12 +1,10 @@
 """The measurements on running zones. With several zones, each figure is that of the worst."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from itertools import chain, cycle, islice
 from statistics import median
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -32,8 +30,6 @@ _LEAD_IN_S: Final = 10
 _WINDOW_S_MIN: Final = 2
 _CHECKS: Final = 3
 _CHECKED_MINOR: Final = CEILING_MINOR + 100
-
-_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +138,7 @@ class Phases:
     async def _check(self, zone: Zone) -> tuple[bool, float]:
         return await zone.time_sale(self.crowd.take_guest(_CHECKED_MINOR), _CHECKED_MINOR)
 
-    async def _in_every_zone(self, action: Callable[[Zone], Awaitable[_Result]]) -> list[_Result] | None:
+    async def _in_every_zone[Result](self, action: Callable[[Zone], Awaitable[Result]]) -> list[Result] | None:
         """Run an action in all zones at once. Return the results in any order, or None if one takes too long."""
         results = []
 

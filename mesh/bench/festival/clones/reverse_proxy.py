@@ -1,7 +1,5 @@
 """nginx with the site in deploy/nginx/: its TLS and HTTP/2 decide what a request costs, and it has rate limits."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

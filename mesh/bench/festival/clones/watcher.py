@@ -3,8 +3,6 @@
 Taps cannot do that: one that comes too early pays, and any tap makes the bar's link fetch sooner than it would have.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterator

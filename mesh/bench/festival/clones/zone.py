@@ -1,7 +1,5 @@
 """A far zone: one real bar, the link that is its only contact, and the guests who tap there."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path

@@ -4,8 +4,6 @@ An adjustment names one device, or none for the organiser. A gap whose amounts b
 two adjustments: sales at a reader and top-ups at a till, or sales at a bar and the organiser's deposits or tickets.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterator
 from dataclasses import replace

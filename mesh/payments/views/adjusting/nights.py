@@ -1,7 +1,5 @@
 """Place unposted taps in a night, which decides whose statement has them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from mesh.core.certificate import DeviceCertificate

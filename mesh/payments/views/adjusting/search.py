@@ -5,8 +5,6 @@
 * An *unfinished* credit was interrupted, and the guest did not present the wristband again.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace

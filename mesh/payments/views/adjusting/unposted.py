@@ -3,8 +3,6 @@
 What the records prove is posted as drafted. Anything else has a :class:`Doubt`, and needs a :class:`Verdict`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import StrEnum
 

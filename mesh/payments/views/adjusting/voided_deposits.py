@@ -1,7 +1,5 @@
 """Split an unfinished void into its goods, which the seller refunds, and its deposits, which the organiser does."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from mesh.core.entry import decode_entry

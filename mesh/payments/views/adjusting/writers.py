@@ -4,8 +4,6 @@ A record names only its own writer, so of a gap's writers only the last is known
 may have made the earlier writes (spec/adjustments.md, "What the office drafts").
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from mesh.core.certificate import DeviceCertificate

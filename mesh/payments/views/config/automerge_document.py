@@ -7,14 +7,12 @@ zone, under `_DEVICE_ZONE_PREFIX` and the device's name, and whether a product i
 :mod:`mesh.payments.views.config.bars` has the fields of bars.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from automerge._automerge import Transaction
 from automerge.core import ROOT, Document, ObjType, ScalarType
@@ -52,7 +50,6 @@ _COURIER_PREFIX: Final = "courier_minutes:"
 _DEVICE_ZONE_PREFIX: Final = "device_zone:"
 _SOLD_OUT_PREFIX: Final = "sold_out:"
 _SOLD_OUT_KEY: Final = re.compile(_SOLD_OUT_PREFIX + "([1-9][0-9]{0,9})")
-_T = TypeVar("_T")
 
 
 class FiscalCountry(Enum):
@@ -343,7 +340,7 @@ def _apply(transaction: Transaction, edit: ConfigEdit) -> None:
         transaction.delete(zones, plain_zone(zone))
 
 
-def _guarded(call: Callable[[], _T]) -> _T:
+def _guarded[T](call: Callable[[], T]) -> T:
     """Call into Automerge, and convert its failures to :class:`UnreadableChange`.
 
     The bindings raise a plain `Exception` for bad input. A Rust panic arrives as `pyo3_runtime.PanicException`, a

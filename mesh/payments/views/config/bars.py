@@ -11,8 +11,6 @@ Each is one field of the venue configuration. Registers are placed by name, so a
 was. A placement is only an instruction: money counts at the bar that the register's own log states.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress

@@ -11,8 +11,6 @@ Changes are sorted topologically (Kahn's algorithm) with ties broken by hash, so
 called *stranded*. They are kept and reported, and included later if their missing dependencies arrive.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping

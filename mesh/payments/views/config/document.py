@@ -10,8 +10,6 @@ Each VENUE_CHANGE entry carries one Automerge change. The change is applied if
 Devices that store the same entries therefore have the same configuration. It never contains balances.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 from collections.abc import Collection

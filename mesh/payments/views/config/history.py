@@ -4,8 +4,6 @@ Automerge resolves concurrent writes to a field by operation counter, not by tim
 expose the losing values. They are found by comparing the document before and after each change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from functools import cache
@@ -43,7 +41,7 @@ def field_values(changes: Sequence[bytes]) -> dict[str, Any]:
     """Return the fields of the document that `changes` (ancestors first) make; empty if it is not valid."""
     try:
         fields = read_fields(load(changes))
-    except (BadConfig, UnreadableChange):
+    except BadConfig, UnreadableChange:
         return {}
     values = asdict(fields)
     del values["device_zones"]  # They follow the device list, and are not a manager's edits.

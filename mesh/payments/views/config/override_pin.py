@@ -4,8 +4,6 @@ The venue configuration has a salt followed by the PIN's hash. Every device can 
 guards the till's screen, and not a stolen device.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 from typing import Final

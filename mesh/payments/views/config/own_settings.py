@@ -4,8 +4,6 @@ The register and the office both apply these rules, so what the office shows is 
 states its own settings by confirming their id with its first heartbeat (docs/spec/updates.md).
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The seller's details that receipts carry. French law requires all of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

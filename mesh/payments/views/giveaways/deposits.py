@@ -4,8 +4,6 @@ An order counts with its net deposits, however it was paid, so exchanging a cup 
 whether or not they are trusted, so that a fork resets no cap.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left, insort
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ A register asks for a supervisor, and the night report warns, by the same sums. 
 (spec/check.md, "Deposit returns").
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum

@@ -1,14 +1,12 @@
 """The view of all registers' GIVEAWAY entries, and their totals by cashier and reason."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from struct import Struct
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import LOG_ID_BYTES
@@ -24,7 +22,7 @@ from mesh.replication.trust import TrustView
 
 _KEY: Final = Struct(f">IH{LOG_ID_BYTES}s")
 """The cashier, the night that the log states, and its id."""
-_Row: TypeAlias = tuple[int, bytes, bytes, int, list[list[int]]]
+type _Row = tuple[int, bytes, bytes, int, list[list[int]]]
 """The seq, entry id, reference, supervisor and amounts."""
 # Looking up an enum member is slow, and a festival has many deposit returns.
 _GIVEAWAY, _REASONS = int(Kind.GIVEAWAY), tuple(GiveawayReason)

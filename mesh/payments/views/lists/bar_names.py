@@ -4,8 +4,6 @@ A cell may name several bars. Commas and semicolons always separate them, except
 separators also occur in names, such as "Food + Drinks", so they count only next to the name of a known register.
 """
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Iterable, Iterator

@@ -1,13 +1,9 @@
 """The view of all published price lists. Old lists stay available, because each sale names the list that priced it."""
 
-from __future__ import annotations
-
-from typing import TypeAlias
-
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.views.lists.published import PublishedView
 
-CatalogueView: TypeAlias = PublishedView[Catalogue]
+CatalogueView = PublishedView[Catalogue]
 
 
 def product_name(lists: CatalogueView, number: int) -> str:

@@ -1,7 +1,5 @@
 """Stable numbers for products and cashiers, by which sales refer to them long after a list has been replaced."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import count
 

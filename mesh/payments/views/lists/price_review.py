@@ -5,8 +5,6 @@ same price in the previous list. Without one, it is the regular price for a staf
 of comparable products for a regular price.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

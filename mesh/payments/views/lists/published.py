@@ -4,11 +4,9 @@ Concurrent versions do not name each other. All devices then use the one with th
 publishes a version that replaces them all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from graphlib import TopologicalSorter
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
@@ -27,17 +25,12 @@ class PublishedList(Protocol):
         ...
 
 
-ListT = TypeVar("ListT", bound=PublishedList)
-_Key = TypeVar("_Key")
-_Record = TypeVar("_Record")
-
-
-class ManagerRecords(Generic[_Key, _Record]):
+class ManagerRecords[Key, Record]:
     """The records in managers' entries of one kind. Those with the same `key` count once."""
 
-    def __init__(self, decode: Callable[[bytes], _Record], key: Callable[[_Record], _Key], trust: TrustView) -> None:
+    def __init__(self, decode: Callable[[bytes], Record], key: Callable[[Record], Key], trust: TrustView) -> None:
         self._decode, self._key, self._trust = decode, key, trust
-        self._records: dict[_Key, tuple[_Record, set[tuple[bytes, int, bytes]]]] = {}
+        self._records: dict[Key, tuple[Record, set[tuple[bytes, int, bytes]]]] = {}
         """Each record by key, with the (log id, seq, entry id) of the entries that published it."""
 
     def fold(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
@@ -50,7 +43,7 @@ class ManagerRecords(Generic[_Key, _Record]):
             return
         self._records.setdefault(self._key(record), (record, set()))[1].add((log_id, seq, entry_id))
 
-    def trusted(self) -> list[_Record]:
+    def trusted(self) -> list[Record]:
         return [
             record
             for record, entries in self._records.values()
@@ -58,7 +51,7 @@ class ManagerRecords(Generic[_Key, _Record]):
         ]
 
 
-class PublishedView(ManagerRecords[bytes, ListT]):
+class PublishedView[ListT: PublishedList](ManagerRecords[bytes, ListT]):
     """All published versions of one kind of list, by digest."""
 
     def __init__(self, decode: Callable[[bytes], ListT], trust: TrustView) -> None:
@@ -92,7 +85,7 @@ class PublishedView(ManagerRecords[bytes, ListT]):
         return sorted((log_id, seq) for log_id, seq, _ in self._records[version.digest][1])
 
 
-def _newest_first(versions: Mapping[bytes, ListT]) -> Iterator[ListT]:
+def _newest_first[ListT: PublishedList](versions: Mapping[bytes, ListT]) -> Iterator[ListT]:
     """Yield each version before those that it replaces. Digests break ties, and rule out cycles."""
     sorter: TopologicalSorter[bytes] = TopologicalSorter()
     for digest, version in versions.items():

@@ -1,7 +1,5 @@
 """The view of all published staff lists (:mod:`mesh.payments.entries.staff`)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace

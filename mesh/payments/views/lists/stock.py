@@ -10,12 +10,10 @@ A refund reduces the quantity of its original sale, and has no effect until that
 items leave the stock when they are handed out, and join that of the bar to which they are returned.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from mesh.core.device_name import folded_name
 from mesh.payments.entries.sale import SaleBody
@@ -25,7 +23,7 @@ from mesh.payments.views.lists.catalogue import CatalogueView
 from mesh.payments.views.lists.published import ManagerRecords
 from mesh.replication.trust import TrustView
 
-SalesCounter: TypeAlias = Callable[[Callable[[str, str, int], StockKey]], Mapping[StockKey, int]]
+type SalesCounter = Callable[[Callable[[str, str, int], StockKey]], Mapping[StockKey, int]]
 """Returns the net quantities sold, grouped by a function like :meth:`StockPlaces.key`."""
 
 

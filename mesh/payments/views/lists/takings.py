@@ -1,7 +1,5 @@
 """The treasurer's statements of what arrived."""
 
-from __future__ import annotations
-
 from mesh.limits import TIME_MS_MAX
 from mesh.payments.entries.takings import CashAndCard, ReceivedTakings, TillNight, decode_takings
 from mesh.payments.views.lists.published import ManagerRecords

@@ -8,8 +8,6 @@ A manager publishes a key as one sealed *box* per device. Entries that a revocat
 So if two managers rotate concurrently and only one knows of a revocation, all devices use that manager's key.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The venue configuration names the five masters by their key ids, and CHIP_KEY entries carry them in sealed boxes.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Collection
 from dataclasses import dataclass

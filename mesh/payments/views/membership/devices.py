@@ -4,8 +4,6 @@ Certificates come from each log's genesis and from managers' DEVICE entries, whi
 opens. Each is verified against the venue's root, so its publisher need not be trusted.
 """
 
-from __future__ import annotations
-
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
 from mesh.core.kinds import Role
 from mesh.errors import PeerError

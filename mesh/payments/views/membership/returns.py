@@ -1,7 +1,5 @@
 """Which revoked devices are still missing, so that a thief may be writing wristbands with their keys."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 

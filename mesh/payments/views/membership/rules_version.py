@@ -5,8 +5,6 @@ configuration. The new version then applies to all entries of the event, because
 could start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

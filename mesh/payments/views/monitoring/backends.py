@@ -1,7 +1,5 @@
 """The delivery progress that each device has reported for each backend, and managers' requests about backends."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress

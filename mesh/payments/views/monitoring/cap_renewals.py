@@ -4,8 +4,6 @@ A device can state any night, so its own marks renew nothing. Nor do the opening
 follow an invented one. Only a close takes a person at another register, and an archive a gateway or a manager.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from heapq import nlargest

@@ -1,12 +1,10 @@
 """The stored entries about nights, and the extent of each money log. Trust is checked at query time."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
@@ -30,7 +28,6 @@ from mesh.payments.entries.night_mark import (
 from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS
 from mesh.replication.trust import TrustView
 
-_Body = TypeVar("_Body")
 CLOSES_PER_DEVICE_MAX: Final = 1000
 """This bounds the work that a stolen key can cause. An honest device exhausts its money logs first."""
 _SALE_KINDS: Final = frozenset({Kind.TAP, Kind.SALE})
@@ -42,14 +39,14 @@ NIGHT_KINDS: Final = frozenset(_DEFINITIONS) - {Kind.END}
 
 
 @dataclass(frozen=True, slots=True)
-class Signed(Generic[_Body]):
+class Signed[Body]:
     """A valid entry with its decoded body."""
 
     log_id: bytes
     seq: int
     id: bytes
     time_ms: int
-    body: _Body
+    body: Body
 
 
 class ClosesView:
@@ -184,7 +181,7 @@ class ClosesView:
             default=None,
         )
 
-    def in_order(self, entries: Iterable[Signed[_Body]]) -> list[Signed[_Body]]:
+    def in_order[Body](self, entries: Iterable[Signed[Body]]) -> list[Signed[Body]]:
         """Sort one device's closes, oldest first, and drop those beyond the limit."""
         entries = list(entries)
         rank = {log_id: index for index, log_id in enumerate(self._oldest_first({one.log_id for one in entries}))}

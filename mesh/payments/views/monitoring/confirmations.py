@@ -1,7 +1,5 @@
 """The updates that each device is known to have, from CONFIRMATION entries (docs/spec/updates.md)."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from collections.abc import Set as AbstractSet

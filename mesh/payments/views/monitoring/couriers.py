@@ -3,8 +3,6 @@
 Phones sign nothing, so this only helps operators to locate missing money. It never affects accounting.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """The faults that each device reported last, from HEALTH entries (docs/spec/health.md)."""
 
-from __future__ import annotations
-
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind
 from mesh.core.revocation import encode_serial

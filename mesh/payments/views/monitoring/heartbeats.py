@@ -1,7 +1,5 @@
 """The newest heartbeat of each log, and the contacts that its heartbeats have reported (docs/spec/heartbeat.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field

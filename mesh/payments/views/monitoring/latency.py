@@ -4,13 +4,10 @@ Entries are deduplicated by id. Trust is checked at query time: pass `TrustView.
 :class:`LatencyView` reads all entries and keeps every measure. Devices maintain only the :class:`TapDurationsView`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
@@ -22,7 +19,7 @@ from mesh.payments.entries.latency import LatencyStats
 from mesh.payments.entries.latency_body import LatencyBody, decode_latency, decode_total_bins
 from mesh.replication.trust import TrustView
 
-IsTrusted: TypeAlias = Callable[[bytes, int, bytes], bool]
+type IsTrusted = Callable[[bytes, int, bytes], bool]
 """A predicate on an entry's log id, seq and id."""
 
 

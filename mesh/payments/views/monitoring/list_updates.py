@@ -1,7 +1,5 @@
 """The lists and settings as updates, which bars confirm like urgent ones (docs/spec/updates.md)."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final

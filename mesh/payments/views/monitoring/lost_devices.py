@@ -12,8 +12,6 @@ There are three sources, and the result depends only on the set of entries folde
 Other taps cannot be listed. For a device that cannot credit wristbands, they are bounded by the last known balances.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass

@@ -8,12 +8,10 @@
 * Aborts, sign-ins, supplements, prints, unknown kinds and malformed bodies count as entries only.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation
@@ -24,7 +22,6 @@ from mesh.payments.entries.supplement import decode_supplement
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.till import TillAction, decode_till
 
-_Key = TypeVar("_Key", Operation, str)
 _DRAWER_RECORDS: Final = {
     TillAction.FLOAT: "drawer_float",
     TillAction.PUT_IN: "drawer_deposit",
@@ -119,9 +116,9 @@ def _payments(sale: SaleBody) -> list[tuple[str, Subtotal]]:
     return [(name, Subtotal(1, amount)) for name, amount in amounts.items()]
 
 
-def _totals(parts: Iterable[tuple[_Key, Subtotal]]) -> tuple[tuple[_Key, Subtotal], ...]:
-    counts: Counter[_Key] = Counter()
-    amounts: Counter[_Key] = Counter()
+def _totals[Key: (Operation, str)](parts: Iterable[tuple[Key, Subtotal]]) -> tuple[tuple[Key, Subtotal], ...]:
+    counts: Counter[Key] = Counter()
+    amounts: Counter[Key] = Counter()
     for key, part in parts:
         counts[key] += part.count
         amounts[key] += part.amount_minor

@@ -8,8 +8,6 @@ writers did not share a disk. If they also overlap in time, the device's directo
 running. Without an overlap, a disk was merely lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The positions of the rare control entries that couriers carry first, so that no log is searched for them."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from contextlib import suppress
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@ reader again. Until then the tap is listed but not posted, so a guest who was se
 loss. A restart of the reader supersedes its END entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 An update's id depends only on the fact, so devices agree on it even if they learned it from different entries.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress

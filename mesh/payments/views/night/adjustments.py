@@ -1,7 +1,5 @@
 """Managers' adjustments in the reports of nights (docs/spec/adjustments.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

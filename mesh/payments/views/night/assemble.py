@@ -1,7 +1,5 @@
 """Assemble the night report from its sections."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The warnings about backends. They never keep a night from being complete."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A backend's row in the night report, and its wording."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """Compare the reported deliveries to each backend with the ledger's logs (docs/spec/backends.md)."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The night report's sections on places that are cut off or lack updates (docs/spec/updates.md)."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final

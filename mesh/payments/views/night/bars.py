@@ -1,7 +1,5 @@
 """Describe each selling device of a night for the operator: its state, the problem, and the next step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final

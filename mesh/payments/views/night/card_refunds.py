@@ -1,7 +1,5 @@
 """The night report's warnings about refunds to bank cards that are still due."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

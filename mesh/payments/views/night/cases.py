@@ -1,7 +1,5 @@
 """The double spends of the night report, with a problem for each case that needs a decision."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import cache
 

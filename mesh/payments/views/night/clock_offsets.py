@@ -4,8 +4,6 @@ Devices, phones and the ledger are the nodes of a graph, with an edge wherever a
 offset is the sum along a path from the observer. Clocks get set, so the path prefers the most recent contacts.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping

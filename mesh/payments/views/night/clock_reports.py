@@ -5,8 +5,6 @@ the same until it restarts or its clock is set, so a report applies to all of su
 latest reading of every clock that the device has met, so the last one of a run is the best informed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field

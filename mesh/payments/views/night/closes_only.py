@@ -3,11 +3,9 @@
 The resulting views suit :func:`mesh.payments.views.night.provisional.find_finality`. They have no amounts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.fork import check_fork_proof
@@ -18,7 +16,7 @@ from mesh.errors import PeerError
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.views.device_views import REPLAYED_KINDS, DeviceViews
 
-BatchReader: TypeAlias = Callable[[bytes, int, int], Iterator[EntryBatch]]
+type BatchReader = Callable[[bytes, int, int], Iterator[EntryBatch]]
 """Like :meth:`mesh.payments.views.night.holdings.Holdings.batches`."""
 
 OPENING_ENTRIES: Final = 8

@@ -1,7 +1,5 @@
 """Decide whether a night is complete: nothing that a selling device recorded in it is missing or unsettled."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
 

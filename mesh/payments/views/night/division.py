@@ -1,7 +1,5 @@
 """Nights and their progress as plain data (docs/spec/night.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """The cash drawers of a night, and their problems (docs/spec/sales.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The night report's warnings about deposit returns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

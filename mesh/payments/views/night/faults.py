@@ -1,7 +1,5 @@
 """The warnings about devices that cannot do their job: faults that they report, and quotas (docs/spec/health.md)."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

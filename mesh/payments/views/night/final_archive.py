@@ -5,8 +5,6 @@ that the bank then pays them. Every night's figures stay as they were, but the a
 notes where each log ended in the archive, and looks at what the logs have gained since.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass

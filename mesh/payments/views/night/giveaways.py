@@ -1,7 +1,5 @@
 """The night report's totals of what cashiers gave away, and its warnings of large amounts."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby

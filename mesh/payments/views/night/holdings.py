@@ -1,7 +1,5 @@
 """The input of the night report: the logs of one device or ledger, and the views derived from them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Protocol

@@ -7,8 +7,6 @@ A device's night ends at its next close or shutdown. A shutdown is passed over i
 NIGHT_END entry, names a log that the device opened after it. A night is the earliest consistent cut of closes.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ the tap, and staff return the 20.00. Both leave that Z report 20.00 short. So sh
 entries say, and shift 2 expects 20.00 less.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

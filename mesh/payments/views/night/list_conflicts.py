@@ -1,7 +1,5 @@
 """The night report's warnings about conflicting lists."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from mesh.payments.remedies import PublishPrices, PublishStaff, advise

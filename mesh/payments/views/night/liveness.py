@@ -6,8 +6,6 @@ overdue. The loss of a link voids all earlier promises: a device that survived i
 Timestamps are converted to the observer's clock. Those that are still implausible prove nothing.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable

@@ -1,7 +1,5 @@
 """The event's losses and suspense items, each with its reason, and the problems that summarise them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final

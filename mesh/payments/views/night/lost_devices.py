@@ -1,7 +1,5 @@
 """The readers and tills whose last entries may never arrive."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

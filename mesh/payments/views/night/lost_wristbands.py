@@ -1,7 +1,5 @@
 """The night report's warnings about lost wristbands that a register accepted before it knew of their block."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from mesh.payments.remedies import ShowWristband, advise

@@ -8,8 +8,6 @@ last started, or shares a zone with it. Earlier links prove nothing, because all
 device that has since reached the ledger without being heard here has moved, whatever its links and its zone were.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final

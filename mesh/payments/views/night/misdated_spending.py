@@ -11,8 +11,6 @@ Suppose that a guest tops up 70.00 at 17:00 and reports the loss at 18:00, and t
 03:10". The guest is owed 30.00, and the 40.00 is a risk until it is reimbursed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

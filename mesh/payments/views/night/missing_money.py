@@ -8,8 +8,6 @@ Both can describe the same taps, so they are not added. A record that only a rei
 so it is reported apart from these, and holds no night open.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

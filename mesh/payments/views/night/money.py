@@ -4,8 +4,6 @@ Sales and top-ups are those of the whole event or of one night. Drawers are alwa
 losses depend on a wristband's whole history, so they are always those of the event.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

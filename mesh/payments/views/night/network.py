@@ -1,7 +1,5 @@
 """Which devices reach each other, the ledger and phones, as far as one observer knows (docs/spec/updates.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 

@@ -3,12 +3,10 @@
 Each money log states its night, and so does each close. No clock takes part, and neither does a stop or a restart.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from mesh.core.kinds import SELLING
 from mesh.limits import NIGHTS_MAX
@@ -22,11 +20,10 @@ from mesh.payments.views.night.record import DeviceRecord, merge_heads
 from mesh.payments.views.night.reopenings import with_reopenings
 from mesh.payments.views.night.unnumbered import UnnumberedHistory
 
-_Item = TypeVar("_Item")
 DEVICES_PER_STEP: Final = 32
 _BETWEEN_NIGHTS_MS: Final = 4 * 3_600_000
 """Sooner after the last close, a new device may be replacing a bar that goes on selling."""
-_Spans: TypeAlias = dict[int, dict[bytes, range]]
+type _Spans = dict[int, dict[bytes, range]]
 """The seqs of one device's money logs, by night and log id."""
 
 
@@ -69,9 +66,9 @@ def find_nights_in_steps(views: DeviceViews) -> Iterator[list[Night] | None]:
     yield nights
 
 
-def _in_steps(items: Iterator[_Item], count: int = DEVICES_PER_STEP) -> Generator[None, None, list[_Item]]:
+def _in_steps[Item](items: Iterator[Item], count: int = DEVICES_PER_STEP) -> Generator[None, None, list[Item]]:
     """Collect lazily computed items, and yield before each `count` of them."""
-    collected: list[_Item] = []
+    collected: list[Item] = []
     while True:
         yield
         if not (step := list(islice(items, count))):

@@ -3,8 +3,6 @@
 None of this affects whether the night is complete (docs/spec/night.md).
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from enum import Enum, auto
 from typing import Final

@@ -1,7 +1,5 @@
 """Find the devices that stayed off after their zone's power cut, when no neighbour was left to report a lost link."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

@@ -1,12 +1,10 @@
 """The night report's section on devices, links and couriers: what is running, and what reaches what."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import permutations
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
@@ -24,7 +22,7 @@ from mesh.payments.views.night.power_cuts import find_dark_devices
 from mesh.payments.views.night.report import Contact, Courier, Gateway, Link, Presence, TapLatency
 from mesh.payments.views.night.undelivered import listed_zones, locate_devices
 
-LiveStatus: TypeAlias = Mapping[str, Any]
+type LiveStatus = Mapping[str, Any]
 """The status document of a running program (docs/spec/status.md)."""
 CLOCK_SKEW_MS_MAX: Final = 5 * 60_000
 _VISIT_MS: Final = 60_000

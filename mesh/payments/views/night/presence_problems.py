@@ -3,8 +3,6 @@
 None of them makes a night incomplete by itself: that depends only on which entries have arrived.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

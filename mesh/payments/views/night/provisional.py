@@ -1,12 +1,10 @@
 """The note that keeps a report of takings, balances or stock from looking final while any night is incomplete."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
@@ -16,7 +14,7 @@ from mesh.payments.views.night.nights import find_nights
 
 _NAMES_PER_CELL_MAX: Final = 10
 
-_Row: TypeAlias = Sequence[str | int]
+type _Row = Sequence[str | int]
 
 
 class WaitReason(StrEnum):

@@ -1,7 +1,5 @@
 """What is recorded about one selling device: its money logs, its closes, and the managers' decisions about it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 

@@ -3,8 +3,6 @@
 The running totals (:mod:`.views.sales.running_totals`) are used wherever they apply. The other entries are read.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The night report's list of the wristband replacements that managers allowed without an access code."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The remedies of the night report. Each command runs as printed, on the machine that it names."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Iterable
 from typing import Final

@@ -4,8 +4,6 @@ Such a sale is either a last beer, or the first of an evening that nobody has op
 second case any other bar may be selling unseen. So each of them has to confirm its close, by naming those sales' logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final

@@ -4,8 +4,6 @@ Serial numbers are decimal strings, amounts are in minor units, and times are Un
 device that signed them. Signs of life are converted to the observer's clock (docs/spec/heartbeat.md).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final

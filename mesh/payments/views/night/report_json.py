@@ -1,7 +1,5 @@
 """The night report as JSON, for `tapmesh night --json` and the night archive (docs/spec/night.md)."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from mesh.payments.entries.backend import RejectedEvent

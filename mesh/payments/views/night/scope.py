@@ -1,12 +1,10 @@
 """The part of an event that a report covers: all of it, one night, or the corrections after its end."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from mesh.errors import LocalError
 from mesh.payments.views.device_views import DeviceViews
@@ -15,7 +13,7 @@ from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import ScopeKind
 
 CORRECTIONS: Final = "corrections"
-NightChoice: TypeAlias = int | Literal["corrections"]
+type NightChoice = int | Literal["corrections"]
 """The value of `--night`."""
 
 

@@ -1,7 +1,5 @@
 """Read each register's shifts (:mod:`mesh.payments.views.sales`) from the logs of a device or an archive."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Final, NamedTuple

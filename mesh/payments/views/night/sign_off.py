@@ -1,7 +1,5 @@
 """Draft a manager's decisions about devices and about the end of the event (docs/spec/night.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 

@@ -3,11 +3,9 @@
 They stay in effect until a manager acts. Until then the night report and the summary name them, and payouts wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from mesh.messages import _
 from mesh.payments.entries.fields import TIME_MS
@@ -29,7 +27,7 @@ from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
-MayPrecede: TypeAlias = Callable[[Wristbands, bytes, Transaction, Signed[SignOff]], bool]
+type MayPrecede = Callable[[Wristbands, bytes, Transaction, Signed[SignOff]], bool]
 """Says whether a wristband's tap may have been made before a sign-off."""
 
 

@@ -4,8 +4,6 @@ A place is a zone. Where a zone has several networks that phones can join, each 
 cut off without an access point is none, because a courier could do nothing for it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The night report's warnings about ticket credit that was loaded twice or cancelled, and about stale adjustments."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from mesh.payments.formats.ticket_code import ticket_number

@@ -4,8 +4,6 @@ The night report shows them as warnings, on any device. The office lists the sam
 Summary cannot overlook one (:mod:`mesh.office.closing.open_items`).
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from mesh.payments.views.night.cases import cases_section

@@ -7,8 +7,6 @@
 * A bar whose zone is unknown may be in any configured zone of which no bar is known.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

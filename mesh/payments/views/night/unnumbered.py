@@ -3,8 +3,6 @@
 Only typed closes count. In doubt, one is taken for the earlier night, so that the later one still waits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import count
 

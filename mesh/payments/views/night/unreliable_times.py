@@ -14,8 +14,6 @@ wrong, so the top-up may have been at any earlier time.
 Differences that the night report does not warn of prove nothing. The work for a tap does not grow with the sales.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The headline of a night's report, and the problems that concern the night rather than one device."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The formats of amounts and times in the night report's sentences."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
@@ -23,6 +21,6 @@ class Wording:
         """Format a time in the local time zone, with its date unless it is recent. Devices can sign any time."""
         try:
             moment = datetime.fromtimestamp(time_ms / 1000).astimezone()
-        except (ValueError, OverflowError, OSError):
+        except ValueError, OverflowError, OSError:
             return "an invalid time"
         return moment.strftime("%H:%M" if abs(self.now_ms - time_ms) < _RECENT_MS else "%Y-%m-%d %H:%M")

@@ -1,7 +1,5 @@
 """The balances, losses and gaps of all wristbands, by the rules that the ledger applies."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from functools import cache

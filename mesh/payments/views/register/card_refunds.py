@@ -1,7 +1,5 @@
 """The refunds to bank cards that are still due after the voids of top-ups, according to the CARD_REFUND entries."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final, NamedTuple
 

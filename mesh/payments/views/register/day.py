@@ -6,8 +6,6 @@ A business day groups the postings of one shift (:mod:`.views.sales`), so the re
 * The expected cash is the opening float plus all cash movements since.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace

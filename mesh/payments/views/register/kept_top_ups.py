@@ -1,7 +1,5 @@
 """The torn top-ups whose payment staff have kept. Trust is checked at query time."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from mesh.core.chain import EntryBatch, KnownHead

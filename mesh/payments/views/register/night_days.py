@@ -1,7 +1,5 @@
 """The part of a business day that falls in one night. A day spans several nights if its drawer was not counted."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The product under which a venue that reports to a fiscal API sells manually entered amounts, for their VAT."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.payments.entries.catalogue import Catalogue, Product

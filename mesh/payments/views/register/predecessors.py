@@ -5,14 +5,11 @@ those of its predecessors, as far as their logs are stored, and therefore catch 
 journal, every signed sale counts, also one after a revocation.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TypeVar
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis
@@ -23,8 +20,6 @@ from mesh.payments.entries.definition import InvalidEntry
 from mesh.payments.entries.sale import SALE
 from mesh.payments.entries.till import TILL
 from mesh.payments.views.sales.log_order import RegisterLog
-
-_Log = TypeVar("_Log", bound=RegisterLog)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,13 +40,13 @@ def find_predecessor(register: DeviceCertificate, devices: Iterable[DeviceCertif
     return max(namesakes, key=lambda one: one.receipt_series, default=None)
 
 
-def predecessor_logs(register: DeviceCertificate, logs: Iterable[_Log]) -> list[list[_Log]]:
+def predecessor_logs[Log: RegisterLog](register: DeviceCertificate, logs: Iterable[Log]) -> list[list[Log]]:
     """Return the logs of each earlier register with this name.
 
     The receipt series decides which is earlier. Older offices issued no series, so their registers are ordered by the
     time of their first log.
     """
-    namesakes: defaultdict[int, list[_Log]] = defaultdict(list)
+    namesakes: defaultdict[int, list[Log]] = defaultdict(list)
     for log in logs:
         author = log.genesis.certificate
         if author.roles & SELLING and same_device_name(author.name, register.name):

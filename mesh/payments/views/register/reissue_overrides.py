@@ -1,7 +1,5 @@
 """The replacements of wristbands that managers allowed without an access code."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ still contain every entry once, so they differ from what it signed. Such a Z rep
 the register had, which the genesis of the count's log lists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from mesh.core.chain import Fields

@@ -3,13 +3,11 @@
 The figures group the same postings as the Z reports (:mod:`mesh.payments.views.sales`), and agree with them.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
@@ -36,7 +34,7 @@ LINE_KIND_LABELS: Final = {
     LineKind.TIP: "tip",
 }
 
-ProductNameLookup: TypeAlias = Callable[[bytes, int], str]
+type ProductNameLookup = Callable[[bytes, int], str]
 """Maps a price list digest and a product number to the product's name, or to "" if it is unknown."""
 
 

@@ -5,8 +5,6 @@ to the earlier line. Negative lines form separate groups. A partial refund leave
 sale of the rest. Reports sum these stored amounts and never recompute them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

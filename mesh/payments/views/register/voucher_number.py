@@ -7,8 +7,6 @@ A number has twenty digits, printed in groups of four (docs/spec/voucher.md is n
 Every selling device has the MAC key, so a compromised register can forge vouchers.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 from typing import Final

@@ -4,11 +4,9 @@ A voucher pays for one order, and a full refund makes it valid again. Bars in di
 same voucher. Both sales then remain valid, and :meth:`VouchersView.used_twice` reports them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind
@@ -42,7 +40,7 @@ class _VoucherTender:
     """The (log id, seq, entry id) of each entry for this sale, which may have been signed twice."""
 
 
-_Tenders: TypeAlias = dict[tuple[int | None, bytes], _VoucherTender]
+type _Tenders = dict[tuple[int | None, bytes], _VoucherTender]
 """A voucher's payments and refunds, by the sale's author and nonce."""
 _REDEMPTION_ROW: Final = RowFormat(Redemption, ("time_ms", "log_id", "receipt", "amount_minor"))
 

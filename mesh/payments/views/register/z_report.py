@@ -1,7 +1,5 @@
 """Render an X (interim) or Z (end-of-day) report, as rows, as 48-column text or as JSON fields."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace

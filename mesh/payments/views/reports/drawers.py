@@ -4,8 +4,6 @@ A Z report expects only the cash that was rung up. For example, Cat answers "kep
 counts just her float of 100.00. Her Z report has no difference, but her shift is 45.00 short (spec/sales.md).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Every complete replica gives the same report. Missing and invalid entries are counted, so that reports can flag them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The names under which reports list registers, products and losses."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Final

@@ -4,15 +4,13 @@ A crew allowance counts as a top-up here, because it may be all that a volunteer
 Only the money logs of tills are read, so the cost does not grow with the sales of bars.
 """
 
-from __future__ import annotations
-
 import heapq
 import re
 import struct
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, time, tzinfo
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import Kind, Lane, Role
@@ -71,7 +69,7 @@ class TopUpMatches:
 
 _ROW: Final = struct.Struct(f">{HASH_PREFIX_BYTES}sQQQ{TAP_ID_BYTES}s")
 """A top-up's entry id prefix, seq, time, amount and tap id."""
-_Correction: TypeAlias = tuple[int, int, int, bytes]
+type _Correction = tuple[int, int, int, bytes]
 """The time, seq and resulting amount of a correction, and the tap id of its top-up."""
 
 
@@ -184,7 +182,7 @@ def _rank(time_ms: int, query: TopUpQuery) -> int | None:
     else:
         try:
             local = datetime.fromtimestamp(time_ms / 1000, zone).time()
-        except (ValueError, OverflowError, OSError):  # A device can sign any time.
+        except ValueError, OverflowError, OSError:  # A device can sign any time.
             return None
         ahead_ms = (_ms_of_day(local) - _ms_of_day(at)) % _DAY_MS
         distance_ms = min(ahead_ms, _DAY_MS - ahead_ms)

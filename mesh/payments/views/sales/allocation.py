@@ -1,14 +1,11 @@
 """Exact division of an order's lines between the payment methods that paid for it (spec/sales.md, "Postings")."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TypeAlias
 
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import OrderLine
 
-LineShare: TypeAlias = tuple[int, int, int | None]
+type LineShare = tuple[int, int, int | None]
 """The quantity, gross amount and net amount of a line that one method paid. Net is None if no VAT is stated."""
 
 

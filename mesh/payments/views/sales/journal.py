@@ -5,8 +5,6 @@ when its shift ends is posted then, and reversed if a later shift has the receip
 (spec/sales.md, "Postings").
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple

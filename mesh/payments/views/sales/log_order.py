@@ -1,12 +1,10 @@
 """The order in which a register wrote its money logs."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Mapping, Sequence
 from graphlib import TopologicalSorter
 from itertools import pairwise
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from mesh.core.chain import Genesis
 from mesh.core.kinds import Lane
@@ -27,10 +25,7 @@ class KnownLog(NamedTuple):
     genesis: Genesis
 
 
-_Log = TypeVar("_Log", bound=RegisterLog)
-
-
-def money_logs(logs: Iterable[_Log], preferred: Sequence[bytes] = ()) -> list[_Log]:
+def money_logs[Log: RegisterLog](logs: Iterable[Log], preferred: Sequence[bytes] = ()) -> list[Log]:
     """Return one device's money logs, oldest first. Each process start that sold something has its own log.
 
     A log follows those that its genesis lists. After a restore from a backup, some logs do not list each other. Those

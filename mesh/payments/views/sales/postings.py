@@ -3,12 +3,10 @@
 Debits are positive and credits negative. The postings that one function returns sum to zero.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from enum import IntEnum, auto
 from functools import lru_cache
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.payment_methods import PaymentMethod
@@ -109,7 +107,7 @@ class Posting(NamedTuple):
     """True for a payment on a receipt."""
 
 
-Postings: TypeAlias = tuple[Posting, ...]
+type Postings = tuple[Posting, ...]
 
 
 def sale_postings(sale: SaleBody, rounding_minor: int = 0) -> Postings:

@@ -10,15 +10,13 @@ A refund tap alone does not say what it was for. With a receipt, such as for ret
 Without one it is a credit, such as an allowance. The receipt may be in another run, so the reader decides.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from functools import lru_cache
 from operator import add
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Fields, Genesis
@@ -123,7 +121,7 @@ class Run(NamedTuple):
     """The last entry, if it is a float or a count. No other entry of a run is."""
 
 
-Movement: TypeAlias = tuple[int, Totals, RunKeys, CashCount | None]
+type Movement = tuple[int, Totals, RunKeys, CashCount | None]
 """The seq of one entry, followed by the last three fields of its run."""
 
 
@@ -150,7 +148,7 @@ def read_movements(entries: Iterable[Fields], genesis: Genesis, root: VenueRoot)
                 yield _till_movement(seq, body, supplement)
             elif kind in SUPPLEMENT_KINDS:
                 latest, described_seq = decode_supplement(body, kind), seq + 1
-        except (PeerError, IndexError):
+        except PeerError, IndexError:
             continue
 
 
@@ -316,5 +314,5 @@ def _join(first: Run, second: Run) -> Run | None:
     is_too_long = second.last_seq - first.first_seq >= RUN_ENTRIES
     if first.totals is None or second.totals is None or first.cash_count is not None or is_too_long:
         return None
-    totals = Totals(*map(add, first.totals, second.totals))
+    totals = Totals(*map(add, first.totals, second.totals, strict=True))
     return Run(first.first_seq, second.last_seq, totals, first.keys.join(second.keys), second.cash_count)

@@ -4,11 +4,9 @@ Most sales are paid by one tap, and differ from an earlier one only in their hea
 bytes is the key of a cache, so their lines are not decoded again.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from mesh.core.codec import NotCanonical, decode_validated, encode
 from mesh.payments.entries.payment_methods import PaymentMethod
@@ -16,7 +14,7 @@ from mesh.payments.entries.sale import LineKind, OrderLine
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
 from mesh.payments.views.sales.postings import Postings, receipt_postings
 
-PostedSale: TypeAlias = tuple[int, bytes, int, bool, tuple[tuple[bytes, int], ...], Postings, int]
+type PostedSale = tuple[int, bytes, int, bool, tuple[tuple[bytes, int], ...], Postings, int]
 """(receipt number, nonce, cashier, is a refund, (tap id, amount) of each wristband tender, postings, total)."""
 
 _UINT: Final = rb"(?:[\x00-\x17]|\x18.|\x19..|\x1a.{4}|\x1b.{8})"

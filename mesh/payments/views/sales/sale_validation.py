@@ -4,8 +4,6 @@ A pattern accepts only headers that are certainly valid. The lines and tenders t
 the last tap id, so the strict decoder sees each of them once, in a body with a fixed header and tap id.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

@@ -1,12 +1,10 @@
 """The sums of a bar's postings, and what the venue owes for them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import Final
+from typing import Any, Final
 
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.views.sales.postings import Posting, SalesAccount
@@ -113,7 +111,8 @@ assert {*SUMMED_FIELDS, "by_method"} == set(Takings.__annotations__), "every amo
 
 def sum_takings(parts: Iterable[Takings]) -> Takings:
     listed = list(parts)
-    total = Takings(**{name: sum(map(attrgetter(name), listed)) for name in SUMMED_FIELDS})
+    sums: dict[str, Any] = {name: sum(map(attrgetter(name), listed)) for name in SUMMED_FIELDS}
+    total = Takings(**sums)
     for by_method in filter(None, map(attrgetter("by_method"), listed)):
         total.by_method.update(by_method)
     return total

@@ -1,20 +1,17 @@
 """Groupings of postings. Reports take their sums from here, and add up no entries themselves."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain, groupby
 from operator import attrgetter
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 from mesh.payments.views.sales.journal import JournalRecord
 from mesh.payments.views.sales.postings import LINE_KINDS, Posting, Postings
 
-Tally: TypeAlias = Mapping[Posting, int]
+type Tally = Mapping[Posting, int]
 """The number of times that each posting occurs."""
-_Key = TypeVar("_Key", bound=Hashable)
 _QUARTER_HOUR_MS: Final = 900_000
 """Every time zone's offset is a multiple of this."""
 
@@ -58,17 +55,19 @@ def tally(records: Iterable[JournalRecord]) -> Counter[Posting]:
     return Counter(postings_of(records))
 
 
-def group_by_hour(records: Iterable[JournalRecord], hour_of: Callable[[int], _Key]) -> dict[_Key, list[JournalRecord]]:
+def group_by_hour[Key: Hashable](
+    records: Iterable[JournalRecord], hour_of: Callable[[int], Key]
+) -> dict[Key, list[JournalRecord]]:
     """Group records by `hour_of`, which maps Unix time in milliseconds to a local hour."""
-    hours: defaultdict[_Key, list[JournalRecord]] = defaultdict(list)
+    hours: defaultdict[Key, list[JournalRecord]] = defaultdict(list)
     for quarter, group in groupby(records, lambda record: record.time_ms // _QUARTER_HOUR_MS):
         hours[hour_of(quarter * _QUARTER_HOUR_MS)] += group
     return dict(hours)
 
 
-def sum_lines(postings: Tally, key: Callable[[Posting], _Key]) -> dict[_Key, SalesTotal]:
+def sum_lines[Key: Hashable](postings: Tally, key: Callable[[Posting], Key]) -> dict[Key, SalesTotal]:
     """Sum the postings of receipt lines by `key`, in the order of their first appearance."""
-    totals: defaultdict[_Key, SalesTotal] = defaultdict(SalesTotal)
+    totals: defaultdict[Key, SalesTotal] = defaultdict(SalesTotal)
     for posting, times in postings.items():
         if posting.account in LINE_KINDS:
             totals[key(posting)].credit(posting, times)

@@ -4,8 +4,6 @@ Individual acknowledgements and batches are tracked separately, because released
 `epoch_key` identifies one epoch of one service, and has a fixed length.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Sequence
 from itertools import takewhile

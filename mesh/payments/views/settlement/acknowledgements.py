@@ -13,14 +13,12 @@ Known epochs, superseded epochs and revocations are grow-only sets, so arrival o
 in tables, and only the services and their epochs are read at start-up.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
 from mesh.core.chain import EntryBatch, Genesis
@@ -38,7 +36,7 @@ from mesh.replication.trust import TrustView
 _SERVICE_KEY_BYTES: Final = 16
 _LIVE: Final = b""
 
-_Unverified: TypeAlias = dict[bytes, tuple[int, bytes]]
+type _Unverified = dict[bytes, tuple[int, bytes]]
 """The seq and encoding of one log's newest unverified acknowledgements, by epoch key and carrier."""
 
 

@@ -5,8 +5,6 @@ outstanding and the settlement service has granted it. That outlasts a revocatio
 Order and duplicates of entries do not matter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from contextlib import suppress

@@ -7,12 +7,9 @@
   exceeds its limit, the newest acknowledgement is verified and the older ones are discarded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.tables import Tables
@@ -20,7 +17,7 @@ from mesh.errors import PeerError
 from mesh.limits import FISCAL_CLAIMS_MAX
 from mesh.payments.formats.fiscal_mark import FiscalMark, VerifiedMark, decode_mark, verify_mark
 
-_Precedence: TypeAlias = tuple[tuple[int, int], bytes]
+type _Precedence = tuple[tuple[int, int], bytes]
 
 
 @dataclass(slots=True)

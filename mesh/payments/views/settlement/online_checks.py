@@ -5,8 +5,6 @@
   based on the most ledger entries wins, and then the most restrictive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from mesh.core.certificate import VenueRoot, parse_device_certificate

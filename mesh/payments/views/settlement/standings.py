@@ -5,8 +5,6 @@
 * Nothing that a revoked service has published counts.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate

@@ -4,8 +4,6 @@ The credit is a range of minor units from zero, which grows when the guest buys 
 takes. Loads that overlap are a double spend, whatever the ticket has been sold since.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple

@@ -6,8 +6,6 @@ that hold, and never change a balance. From rules version 6, credit that the sho
 as a duplicate too, of the loads with the weakest claims.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

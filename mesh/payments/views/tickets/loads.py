@@ -4,8 +4,6 @@ A TICKET_LOAD precedes its write, and moves no money. What became of it is read 
 aborts, cutoffs and managers' decisions about its tap need no rules of their own here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 

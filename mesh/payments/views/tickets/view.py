@@ -1,7 +1,5 @@
 """The imported credit and its loads (accounting rules version 5)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from itertools import combinations, groupby

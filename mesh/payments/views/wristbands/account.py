@@ -17,8 +17,6 @@ their order or on duplicates (spec/money.md, "Valid taps").
 :mod:`mesh.payments.views.wristbands.accounting` adds the rules of later versions, and reimbursements.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Apply one version of the accounting rules to a wristband. Devices and the ledger both call this."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from functools import partial

@@ -10,8 +10,6 @@
 * A refund counts as far as its purchase allows (:mod:`.views.wristbands.refunds`).
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace

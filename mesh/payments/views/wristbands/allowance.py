@@ -4,8 +4,6 @@ The allowance is what tills gave, less the goods bought since. All else, such as
 changes only the rest of the balance. A voided or reimbursed purchase counts as if it had never been made.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Turn the answer to a :class:`Question` into a decision and a charge (spec/cases.md, "Standard outcomes")."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress

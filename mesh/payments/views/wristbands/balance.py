@@ -24,8 +24,6 @@ For example, 100.00 is posted, and the wristband's last record has no entry (spe
 | the same, unproven | 150.00 | 100.00 | 0.00 | 50.00 |
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Blocks form an observed-remove set: a manager lifts only those that they know of, so another office's block survives.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace

@@ -11,12 +11,10 @@ A till applies these rules before each tap, and other devices apply them to repo
 * Every well-formed tap is included, even if it is no longer valid, so neither a restart nor a second log resets a cap.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation
@@ -139,7 +137,7 @@ def describe_cap_violation(beyond: CapViolation, currency: Currency) -> str:
     return f"{beyond.describe(currency)} {advice}: tapmesh venue revoke '{beyond.device.name}'"
 
 
-Renewals: TypeAlias = Callable[[int, int | None], int]
+type Renewals = Callable[[int, int | None], int]
 """See :meth:`mesh.payments.views.monitoring.cap_renewals.CapRenewals.count`."""
 
 

@@ -15,8 +15,6 @@ the correction and a purchase that opens a case, nothing is carried over, and th
 Nothing is signed for this: like the rest of an account, it depends only on the set of entries.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Whether a case is open, and otherwise how it was resolved."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ A case is a fork in a wristband's history, or one account that was reissued from
 and branch names derive from wristband records, so they are the same on every device and in the ledger.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Iterator, Sequence

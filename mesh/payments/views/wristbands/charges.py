@@ -4,8 +4,6 @@ Money goes back along each reissue as a *transfer*: two OWN_PURCHASES adjustment
 id followed by the new one's. They state its total, so that a repeat, or a second office, changes nothing.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,10 +1,8 @@
 """Convert managers' entries to and from the claims that devices and the ledger store beside a wristband's taps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.kinds import Kind
 from mesh.payments.entries.case_decision import CaseDecision, decode_case_decision, decode_case_ruling
@@ -27,7 +25,7 @@ _DECISIONS: Final[Mapping[int, Callable[[bytes], CaseDecision]]] = {
 }
 MANAGER_CLAIM_KINDS: Final = (Kind.CASE_DECISION, Kind.CASE_RULING, Kind.TOP_UP_CREDIT, *ADJUSTMENT_KINDS)
 
-ManagerClaim: TypeAlias = CaseDecision | TopUpCredit | ManagerAdjustment
+type ManagerClaim = CaseDecision | TopUpCredit | ManagerAdjustment
 
 
 def decode_manager_claim(kind: int, body: bytes) -> ManagerClaim:

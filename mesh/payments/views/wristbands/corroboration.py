@@ -6,8 +6,6 @@ proves nothing, since the guest may have gone home, but a reader that is repeate
 bars that its victims visit next appear in the same double spends, and must not be blamed for them.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from collections.abc import Set as AbstractSet

@@ -11,8 +11,6 @@
 :mod:`mesh.payments.views.wristbands.reimbursements` computes the credit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -10,8 +10,6 @@ or a revocation on either branch, and a manager can dispute taps where no second
 * A decided fork stays in the account, and blocks the wristband as decided, while any disputed tap is valid.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace

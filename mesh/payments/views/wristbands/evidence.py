@@ -12,8 +12,6 @@ Each tap is a complete signed entry, and its log's genesis carries the certifica
 * no two taps share both device and tap id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final

@@ -4,8 +4,6 @@ Each witnessed record that no trusted entry wrote ends one gap, which begins aft
 :mod:`.views.wristbands.gaps` derives the amounts. A gap is *filled* once adjustments account for all its writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple

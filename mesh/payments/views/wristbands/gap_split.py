@@ -4,8 +4,6 @@ Records show amounts, but not operations. A credit may be a void or a top-up, an
 sale or a cash payout. That makes no difference to the guest, but it does to traders.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import StrEnum
 from typing import NamedTuple

@@ -13,8 +13,6 @@ renewed. The totals of a *gap* between two known records therefore follow from t
 * Writes after the last known record leave no gap and cannot be detected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ A case needs two taps that consumed one record, and a cancelled write is no tap.
 chip, and a tap read the record before it, there were two chips. Either may be the guest's, so this only names a risk.
 """
 
-from __future__ import annotations
-
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, record_hash

@@ -9,12 +9,10 @@ a write joins the history as a *link*: a transaction that moves no money, but ca
   rise by one with each write, so a double spend that results from this is real.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import is_parent
@@ -29,7 +27,7 @@ class TapRecords(NamedTuple):
     allowance_seq: int
 
 
-ReadRecords: TypeAlias = Callable[[Transaction], TapRecords]
+type ReadRecords = Callable[[Transaction], TapRecords]
 
 
 def link_history(account: WristbandAccount, read: ReadRecords) -> WristbandAccount:

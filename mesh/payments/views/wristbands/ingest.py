@@ -5,11 +5,9 @@ double spends as they arrive, a substring search finds taps that contradict a st
 or tap id. Their wristbands become *candidates*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.chain import EntryBatch, Fields
 from mesh.core.kinds import Kind, Operation
@@ -40,7 +38,7 @@ _ABORT: Final = int(Kind.ABORT)
 _REIMBURSEMENT: Final = int(Kind.BORNE)
 _WRISTBAND_ID: Final = slice(1, 9)  # Of an encoded record.
 
-TapListener: TypeAlias = "Callable[[bytes, Sequence[bytes], Sequence[TapValues | None], Sequence[TapValidation]], None]"
+type TapListener = Callable[[bytes, Sequence[bytes], Sequence[TapValues | None], Sequence[TapValidation]], None]
 
 
 class WristbandIngest:

@@ -1,7 +1,5 @@
 """Cash that a wristband was paid after its replacement (spec/cases.md, "Standard outcomes")."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from mesh.core.kinds import Operation

@@ -1,7 +1,5 @@
 """Find the spending with a replaced wristband that the reissuing till did not know of (spec/money.md, "Charges")."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 

@@ -8,8 +8,6 @@
 The ledger has an account for each (spec/money.md, "Postings").
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from enum import StrEnum

@@ -7,8 +7,6 @@ entry id. The reimbursement cap does not apply, because the guest paid this mone
 (spec/money.md, "Top-up credits").
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

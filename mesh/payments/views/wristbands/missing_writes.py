@@ -9,8 +9,6 @@ A record is accounted for if
 * it is the virtual record left by an earlier reissue (:func:`record_after_reissue`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from mesh.payments.entries.tap_body import TapBody

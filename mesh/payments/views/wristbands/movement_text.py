@@ -1,7 +1,5 @@
 """Translatable descriptions of the rows of a wristband's history."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.messages import _, join

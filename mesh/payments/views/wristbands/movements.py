@@ -1,7 +1,5 @@
 """A wristband's balance with the history that explains it, for the office and the guest page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace

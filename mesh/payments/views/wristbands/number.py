@@ -4,8 +4,6 @@ The id is in every log, appears on the screen at every tap, and fits on a receip
 would need a lookup table on every till, in which one wrong row would give away a guest's money.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The logs that the wristband view has opened: their local numbers, and which of their entries are valid."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

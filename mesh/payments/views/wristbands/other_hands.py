@@ -4,8 +4,6 @@ No double spend need show them: a finder uses the genuine wristband, and a clone
 with an older state that no reader accepts. The manager's decision then creates the case.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 

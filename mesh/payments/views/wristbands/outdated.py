@@ -9,8 +9,6 @@ record is then number 2, and records 2 and 5 are listed as spent. Record 4 is no
 invented the last tap, and the guest may really have record 4.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ A wristband is *plain* if all its taps are valid, and their sum covers its bank 
 nothing in suspense. Its history has a gap if its newest record disagrees with the number or sum of its taps.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Collection, Mapping
 from functools import lru_cache

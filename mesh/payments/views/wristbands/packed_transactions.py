@@ -4,8 +4,6 @@ The transactions are concatenated into one byte string (`held` below) at 119 byt
 the checkpoint.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """All that reports need of the bank payouts, from one pass. A large event has too many to keep, or to read twice."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple

@@ -18,8 +18,6 @@ From rules version 6, a released payout's trusted correction with the highest nu
 tie, the one that says "paid" wins, so that two offices' disagreement pays nothing twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """A wristband's balance before and after a manager's decision that is not signed yet."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import cast
 

@@ -4,8 +4,6 @@ Control logs replicate first, so a device that is far behind learns of known clo
 proof changes no balance by itself: the receiver adds its taps to their logs, and the usual rules block the wristband.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from mesh.core.certificate import VenueRoot

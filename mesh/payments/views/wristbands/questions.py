@@ -1,7 +1,5 @@
 """What a manager can be asked about a wristband, and the standard answers (spec/cases.md, "Standard outcomes")."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum

@@ -7,8 +7,6 @@ at a connected till. The ledger has no tap that consumed record 1. But the top-u
 the missing sale, and the copy is outdated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 

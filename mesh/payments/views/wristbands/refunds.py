@@ -4,8 +4,6 @@ A guest pays 11.00 for two beers at 4.50 and a deposit, and a manager refunds 9.
 refunded one beer, only 4.50 of that counts, whichever entry arrives first. If it has voided the sale, nothing counts.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace

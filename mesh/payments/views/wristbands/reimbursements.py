@@ -18,8 +18,6 @@ From rules version 4 a claim follows the taps that it disputes, even if the doub
 (:mod:`mesh.payments.views.wristbands.disputes`).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

@@ -8,8 +8,6 @@ A second reissue is legitimate if money reached the old account late, such as a 
 proves that it knew of the first reissue by consuming :func:`record_after_reissue`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from struct import Struct

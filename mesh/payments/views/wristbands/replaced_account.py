@@ -16,8 +16,6 @@ For example, a till moves 150.00. An offline bar had sold the guest 135.00, and 
 Either way, a payout of the replacement pays 15.00. The venue loses the finder's 10.00.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -3,8 +3,6 @@
 :mod:`.views.wristbands.replaced_account` computes the amounts for one old wristband (spec/money.md, "Replacements").
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple

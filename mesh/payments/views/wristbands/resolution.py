@@ -4,8 +4,6 @@ These checks run only at the office, on what it knows. Convergence does not depe
 (spec/cases.md, "Checks at the office").
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

@@ -7,8 +7,6 @@ Both follow from the *disputed spending*: what was bought or paid out on the bra
 till or a manager names the guest's branch, it is taken to be the one that spent least.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 

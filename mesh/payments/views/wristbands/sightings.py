@@ -1,7 +1,5 @@
 """The wristband records that readers have logged (:mod:`.entries.sighting`). Devices and the ledger share this."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from mesh.core.tables import Table, Tables

@@ -1,7 +1,5 @@
 """Results of querying the wristband view: whether a wristband may pay, and the double spends that block it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum
 

@@ -1,7 +1,5 @@
 """The wristband view's state, as tables that a checkpoint saves. Logs are named by their local numbers."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """A wristband's balance (:mod:`.views.wristbands.balance`), with what the guest's other wristbands add or hold back."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass

@@ -20,11 +20,8 @@ The wristband also shows a purchase of 8.00 whose entry has not arrived:
 A run computes the terms of every claimed wristband, so they are only numbers. Their wording is the office's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import TypeAlias
 
 from mesh.payments.views.wristbands.statement import AccountStatement
 
@@ -48,7 +45,7 @@ class Term(StrEnum):
     NEEDS_CLAIM = "needs_claim"
 
 
-Terms: TypeAlias = Mapping[Term, int]
+type Terms = Mapping[Term, int]
 """Signed amounts in minor units. A term that is zero is left out."""
 
 

@@ -1,7 +1,5 @@
 """Tell the voids of top-ups from other payouts by their wristband records, without their ADJUSTMENT entries."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from mesh.core.kinds import Operation

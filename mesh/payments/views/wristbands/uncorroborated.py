@@ -13,8 +13,6 @@ double-spent and is blocked. Once the reader is revoked, these rules apply to it
 The rules are applied once, to the otherwise valid taps, so the order of arrival does not matter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from mesh.core.kinds import Operation

@@ -7,8 +7,6 @@ Suppose that a till moved 10.00 and was then revoked, and that another till's to
 reissue is accepted or rejected, the holder of the new wristband lacks those 30.00 too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 

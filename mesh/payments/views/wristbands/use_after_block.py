@@ -15,8 +15,6 @@ Clocks choose only the standard answer, and :mod:`.views.night.misdated_spending
 owner. A balance changes by a manager's decision, and never by a block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Final

@@ -7,8 +7,6 @@ fork or a revocation changes which taps are valid.
 `card` is always an 8-byte wristband id, and a hash prefix is the first 16 bytes of a SHA-256 hash.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Collection, Iterable, Iterator, KeysView
 from contextlib import suppress

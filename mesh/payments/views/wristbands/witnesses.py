@@ -1,7 +1,5 @@
 """Collect the wristband records that were seen without a trusted entry, and establish who wrote them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from enum import IntEnum

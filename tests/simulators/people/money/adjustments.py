@@ -1,7 +1,5 @@
 """The manager's adjustments: missing taps, corrections, payments by hand and expiry."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

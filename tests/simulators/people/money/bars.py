@@ -1,7 +1,5 @@
 """Bars of several registers."""
 
-from __future__ import annotations
-
 from mesh.core.kinds import Kind
 from mesh.office.bars import BarEdit
 from mesh.office.traders.book import TraderBook

@@ -1,7 +1,5 @@
 """Lost wristbands that the help desk blocks, and finders who try every way to get their money."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from gateway.office.pages.blocks import describe_block

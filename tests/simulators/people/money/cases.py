@@ -1,7 +1,5 @@
 """The manager's decisions about cases. The guest tells the manager truthfully which taps were their own."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from mesh.core.kinds import Kind

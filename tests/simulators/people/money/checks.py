@@ -1,7 +1,5 @@
 """The assertions, which compare what the product shows with the ground truth (docs/design/simulator.md)."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Iterable

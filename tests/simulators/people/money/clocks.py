@@ -1,7 +1,5 @@
 """Registers without a battery clock, and what a lost wristband's owner may lack through them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """The end of every history: the manager does what the office asks for, and no guest comes back to a reader."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import Final

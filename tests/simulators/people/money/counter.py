@@ -1,7 +1,5 @@
 """What happens at a counter: staff enter an order, follow the screens, and hand over goods or cash."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """The ways to move money that the histories must reach. A new kind or reason is required until it is exempted here."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import Enum
 from typing import Final

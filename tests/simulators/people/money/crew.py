@@ -1,7 +1,5 @@
 """Crew allowances: they buy goods first, and never leave as cash or as a transfer."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import accumulate
 

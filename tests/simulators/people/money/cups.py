@@ -1,7 +1,5 @@
 """Cups: guests pay a deposit and return anybody's cups, and dishonest people sign returns for none."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from gateway.settlement.journal.reading import read_journal

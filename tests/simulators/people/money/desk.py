@@ -1,7 +1,5 @@
 """A simulated office computer, on which the production steps of a payout run can crash or be overtaken."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, cast

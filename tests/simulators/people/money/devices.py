@@ -1,7 +1,5 @@
 """What happens to the readers and the network, and how the nights end."""
 
-from __future__ import annotations
-
 from mesh.core.kinds import Kind
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.cutoff.history import read_history

@@ -1,7 +1,5 @@
 """Cash drawers: floats, counts, and what staff get wrong about them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.core.kinds import Kind, Lane, Operation

@@ -8,13 +8,11 @@ Suppose that a guest lacks 30.00, with excuses of 25.00 for a theft, 20.00 for u
 theft counts 25.00, the gift 5.00, and the taps nothing.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, IntEnum, auto
-from typing import Final, TypeAlias
+from typing import Final
 
 from tests.simulators.people.truth import Bounds, Deal, margin
 
@@ -82,7 +80,7 @@ THROUGH_LOST_DEVICES: Final = frozenset(
 )
 """These excuse an amount, but no silence about it (:mod:`tests.simulators.people.money.verdict`)."""
 
-Doubted: TypeAlias = Mapping[Deal, Excuse]
+type Doubted = Mapping[Deal, Excuse]
 """Deals that the books may miscount, each with the reason."""
 
 

@@ -1,14 +1,12 @@
 """The state of one history: its devices, its people, the ground truth, and the register of actions."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import date
 from enum import IntEnum, auto
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Lane
@@ -33,15 +31,14 @@ from tests.simulators.people.venue import Venue
 if TYPE_CHECKING:
     from mesh.payments.views.night.holdings import Holdings
 
-Action: TypeAlias = Callable[["Festival", Step], object]
-_Action = TypeVar("_Action", bound=Action)
+type Action = Callable[[Festival, Step], object]
 
 STEP_S: Final = 60
 TODAY: Final = date(2031, 7, 14)
 ACTIONS: Final[dict[str, Action]] = {}
 
 
-def action(function: _Action) -> _Action:
+def action[ActionT: Action](function: ActionT) -> ActionT:
     """Let steps name this function. :mod:`tests.simulators.people.money.table` must then list it."""
     ACTIONS[function.__name__] = function
     return function

@@ -4,8 +4,6 @@ Most frauds need no action of their own, because the logs cannot tell them from 
 and any lost or stolen register may be with its trader. `Assertion.FRAUD_UNREWARDED` assumes so in every history.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from mesh.core.kinds import Kind, Lane, Operation

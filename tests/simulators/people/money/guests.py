@@ -1,7 +1,5 @@
 """What guests and thieves do at the readers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final

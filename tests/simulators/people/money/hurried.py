@@ -1,7 +1,5 @@
 """The hurried manager, who sees only what the office shows, and confirms whatever is preselected."""
 
-from __future__ import annotations
-
 from mesh.office.closing.outcome import OPEN, Answers
 from mesh.office.closing.plan import ClosingPlan, has_unsigned_outcomes, plan_closing
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment

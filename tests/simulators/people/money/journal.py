@@ -1,7 +1,5 @@
 """Compares the organiser's journal with the money and goods that really changed hands."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from gateway.settlement.journal.accounts import Account, parent_of

@@ -1,7 +1,5 @@
 """A reissue that arrives, but is untrusted, carries nothing over. Summary must name what the guest lacks through it."""
 
-from __future__ import annotations
-
 from gateway.settlement.journal.entries import EventJournal
 from mesh.office.closing.open_items import Risk, guest_items
 from mesh.payments.views.wristbands.adjustments import expired_minor

@@ -1,7 +1,5 @@
 """A till makes up for a torn top-up with a credit without receipt, and the closing then credits it too."""
 
-from __future__ import annotations
-
 from gateway.settlement.journal.entries import EventJournal
 from mesh.core.kinds import Operation
 from mesh.office.closing.open_items import Risk

@@ -1,7 +1,5 @@
 """Claims and bank payouts, from two office computers that can crash, be overtaken, copied, restored or revoked."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace

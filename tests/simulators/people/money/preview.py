@@ -1,7 +1,5 @@
 """Compares what the closing's preview states with what Summary shows once that preview is signed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from gateway.settlement.journal.accounts import Account, parent_of

@@ -1,7 +1,5 @@
 """A manager refunds purchases. Bars void them regardless, as one does that has not heard of the refund."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from mesh.office.adjustments.refunds import plan_purchase_refund, refundable_amounts

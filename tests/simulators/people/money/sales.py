@@ -3,8 +3,6 @@
 The other checks compare sums of both, which would not notice an amount that moved from one to the other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from gateway.settlement.journal.accounts import Account, parent_of

@@ -1,7 +1,5 @@
 """Draw a history from a seed, run it, and shrink it if it violates an assertion."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace

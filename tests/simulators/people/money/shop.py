@@ -1,7 +1,5 @@
 """Ticket credit: the shop's orders, their import, and their loads at the tills."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from mesh.office.tickets.books import Fate, TicketBooks, read_books

@@ -1,7 +1,5 @@
 """Compares what each wristband's page states before a payout run with what that run signs, and the bank then pays."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from gateway.office.text.cases_json import history_document

@@ -1,11 +1,9 @@
 """The steps of a history, and their notation: `[Bob.][thief.|friend.]ACTION[@DEVICE][=EUROS][#CHOICE][!MISHAP]`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from tests.simulators.people.station import Tear
 
@@ -15,7 +13,6 @@ DEVICES: Final = "ABCD"
 """The readers in the order of their enrolment, tills first. For a bank payout, A and B are two office computers."""
 _TEARS: Final = {"b": Tear.BEFORE, "d": Tear.DURING, "a": Tear.AFTER}
 _WORD: Final = re.compile(r"(Bob\.)?(?:(thief|friend)\.)?(\w+)(?:@([A-D]))?(?:=([\d.]+))?(?:#(\d+))?(?:!([bdacrx]+))?")
-_Item = TypeVar("_Item")
 
 
 class Mishap(str):
@@ -69,5 +66,5 @@ def parse_step(word: str, default: Step = Step("")) -> Step:  # It is immutable.
     )
 
 
-def pick(items: Sequence[_Item], index: int) -> _Item:
+def pick[Item](items: Sequence[Item], index: int) -> Item:
     return items[index % len(items)]

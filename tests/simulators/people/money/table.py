@@ -4,8 +4,6 @@ Every word is also drawn alone, at any device and at any time. The episodes only
 one, the letters stand for different devices, and whatever a word leaves open is drawn.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 DURING: Final = {

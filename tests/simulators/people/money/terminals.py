@@ -1,7 +1,5 @@
 """Card terminals that staff operate by hand, so that a register learns of a payment only what they confirm."""
 
-from __future__ import annotations
-
 from mesh.core.kinds import Operation
 from mesh.payments.entries.payment_methods import PaymentMethod
 from reader.payments.handler import Pay

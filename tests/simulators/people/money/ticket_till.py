@@ -1,7 +1,5 @@
 """A till's production code for tickets, on a simulated device."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, cast
 

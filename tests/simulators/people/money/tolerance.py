@@ -1,7 +1,5 @@
 """By how much the books may differ from the truth, with each manager (docs/design/simulator.md). All else is exact."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from gateway.settlement.journal.accounts import Account

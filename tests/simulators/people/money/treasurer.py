@@ -1,7 +1,5 @@
 """The treasurer, who knows what money really arrived, and enters it where the office asks for it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from gateway.settlement.journal.reading import read_journal

@@ -5,8 +5,6 @@ money is within its named risks, or the verdict calls that kind of amount unknow
 with a trader unpaid, so it reads the sentences that would follow "Finished".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field

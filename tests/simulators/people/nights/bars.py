@@ -1,7 +1,5 @@
 """The readers of three releases. Each takes the steps of :mod:`reader.program.night`, or those of its release."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The steps of a history: what staff, guests and devices do during an event of several evenings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

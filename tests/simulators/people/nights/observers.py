@@ -1,7 +1,5 @@
 """Ask a device or the ledger for the production reports, and compare them with the ground truth."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, cast

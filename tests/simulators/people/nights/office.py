@@ -1,7 +1,5 @@
 """The manager's commands about nights, through the production code of each."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from mesh.core.kinds import Kind

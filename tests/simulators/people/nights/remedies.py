@@ -3,8 +3,6 @@
 The operator takes one step and then reads the report again. Nobody can touch a device that is lost.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from itertools import count

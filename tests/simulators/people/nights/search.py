@@ -1,7 +1,5 @@
 """Draw an event of several evenings from a seed, run it, and shrink it if it violates an assertion."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

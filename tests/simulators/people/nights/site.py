@@ -1,7 +1,5 @@
 """An event's devices, and what staff can do at a bar. Each act goes into the ground truth and into the story."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from functools import cache

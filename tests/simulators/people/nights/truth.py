@@ -18,19 +18,16 @@ A sale at a closed or written-off device after its night's archive may be a new 
 it must also have heard from every other device since, or of a manager's decision about that one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from enum import IntEnum
 from itertools import count
 from math import inf
-from typing import TypeAlias
 
 from tests.simulators.people.truth import euros
 
-Record: TypeAlias = tuple[bytes, int]
-Holder: TypeAlias = Callable[[Record], bool]
+type Record = tuple[bytes, int]
+type Holder = Callable[[Record], bool]
 """Says whether a device or the ledger stores a record."""
 
 

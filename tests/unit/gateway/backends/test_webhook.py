@@ -1,7 +1,5 @@
 """Webhook address validation, and certificate verification against the system's trust store."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

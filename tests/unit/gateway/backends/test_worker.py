@@ -1,7 +1,5 @@
 """The delivery worker's reaction to each response from a scripted webhook receiver on loopback."""
 
-from __future__ import annotations
-
 import math
 from base64 import b64decode
 from email.utils import formatdate

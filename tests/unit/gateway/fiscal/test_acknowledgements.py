@@ -1,7 +1,5 @@
 """Storage, signing and publication of fiscal acknowledgements."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 from http import HTTPStatus

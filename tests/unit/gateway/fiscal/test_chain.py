@@ -1,7 +1,5 @@
 """The fiscal submission state machine: online records, replays, stops and serialisation."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Token renewal and rate limiting, shared by all fiscal API clients."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from itertools import pairwise

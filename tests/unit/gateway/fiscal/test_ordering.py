@@ -1,7 +1,5 @@
 """Ordering of a register's sales across logs, gaps and forks."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 from dataclasses import replace

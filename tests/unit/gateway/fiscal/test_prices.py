@@ -1,7 +1,5 @@
 """Validation of operator input: French price lists, the API address and settings."""
 
-from __future__ import annotations
-
 import pytest
 
 from gateway.fiscal.client import BadApiAddress, parse_api_address

@@ -1,7 +1,5 @@
 """Conversion of signed sales into fiscal API records and payments."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """All six replay hash variants of the agent and of the mock API, checked against a worked example."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Incremental reading of sales and price lists from a real ledger."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path

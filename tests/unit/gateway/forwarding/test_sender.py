@@ -1,7 +1,5 @@
 """The sender's priorities and upload sizes on a slow link."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from itertools import groupby, pairwise
 from random import Random

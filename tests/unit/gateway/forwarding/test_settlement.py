@@ -1,7 +1,5 @@
 """Devices that forward to the same settlement service do not republish each other's acknowledgements."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Caisse-AP: request encoding, response framing, and classification as paid, declined or unknown."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pytest

@@ -1,7 +1,5 @@
 """The card terminal worker runs one request at a time and never queues another."""
 
-from __future__ import annotations
-
 import trio
 import trio.testing
 

@@ -93,7 +93,7 @@ def test_pcsc_reader_without_pcscd_names_the_packages(board):
 )
 def test_uart_steps_depend_on_the_model(model, config, cmdline, expected):
     steps = PiBoot(f"Raspberry Pi {model}", "/boot/firmware", config, cmdline).missing_steps()
-    assert len(steps) == len(expected) and all(map(str.__contains__, steps, expected))
+    assert len(steps) == len(expected) and all(map(str.__contains__, steps, expected, strict=True))
 
 
 def test_uart_is_explained_only_where_it_may_be_needed(board):

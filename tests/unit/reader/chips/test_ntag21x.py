@@ -1,7 +1,5 @@
 """The NTAG21x profile against the chip model: page layout, password protection, torn writes and rejected chips."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """The NTAG 424 DNA model against its data sheet, and the ISO-DEP profile against that model."""
 
-from __future__ import annotations
-
 import pytest
 
 from mesh.core.kinds import Operation

@@ -1,7 +1,5 @@
 """Opening an NFC reader: recovery after a crash, exclusive access and error messages."""
 
-from __future__ import annotations
-
 import errno
 import io
 import os

@@ -3,8 +3,6 @@
 ATRs and the responses marked as captured are from real readers, published in SimplyPrint/nfc-agent's test data.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from reader.chips.ntag21x import ACK, Ntag21xChip

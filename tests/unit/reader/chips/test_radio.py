@@ -1,7 +1,5 @@
 """Polling and frame exchange through nfcpy's real PN532 driver, against a simulated board."""
 
-from __future__ import annotations
-
 import errno
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Packed 24-byte records on NTAG21x chips: encoding, MACs, torn writes, capacity and validation of their taps."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

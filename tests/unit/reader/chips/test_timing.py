@@ -1,7 +1,5 @@
 """The chip timing model, checked against the data sheets, the air time budget and docs/spec/chips.md."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The account details and reissue options that a till shows for an unusable wristband."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

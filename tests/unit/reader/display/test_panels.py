@@ -1,7 +1,5 @@
 """Transient and steady panels during taps, without a browser."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

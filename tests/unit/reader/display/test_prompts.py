@@ -1,7 +1,5 @@
 """Prompts and buttons offer only what the register accepts, in every state and for every combination of abilities."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from functools import cache

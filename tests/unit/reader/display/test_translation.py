@@ -1,7 +1,5 @@
 """Translation of panels, receipts and reports, from PO files and from released TOML files."""
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Product names that contain numbers, commas and keywords, in `order` and in `back`."""
 
-from __future__ import annotations
-
 import random
 import unicodedata
 from collections import Counter

@@ -1,7 +1,5 @@
 """Open amounts in an order: their lines, their VAT, and their refunds."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

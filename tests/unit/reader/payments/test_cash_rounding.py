@@ -1,7 +1,5 @@
 """Cash rounding at the checkout: the amounts that staff are told, and the supplements that record the difference."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Refunds: their allocation to payments, their cashier, and the direction that staff are told."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The contract that every payment handler must meet. A new method is covered as soon as it is in the table."""
 
-from __future__ import annotations
-
 import pytest
 
 from mesh.messages import Message

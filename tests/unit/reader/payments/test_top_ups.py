@@ -1,7 +1,5 @@
 """Top-ups by bank card: once the card is charged, the money reaches a wristband or staff are told to refund it."""
 
-from __future__ import annotations
-
 import pytest
 
 from mesh.core.kinds import Kind, Operation, Role

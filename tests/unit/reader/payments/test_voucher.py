@@ -1,7 +1,5 @@
 """Paper vouchers: number verification, single use and refunds."""
 
-from __future__ import annotations
-
 import pytest
 
 from mesh.core.kinds import Operation

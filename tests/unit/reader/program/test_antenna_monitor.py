@@ -1,7 +1,5 @@
 """Reconnecting a lost NFC reader, and what the screen shows meanwhile."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import Mock
 

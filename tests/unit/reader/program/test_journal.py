@@ -1,7 +1,5 @@
 """The tap journal restores unfinished taps, the last sale and receipt numbers after a restart."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

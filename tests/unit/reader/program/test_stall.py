@@ -1,7 +1,5 @@
 """Atomic stall creation, and updates to a stall's settings and prices."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import tomllib

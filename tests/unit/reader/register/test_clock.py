@@ -1,7 +1,5 @@
 """Prices by the hour at a real device whose clock is wrong, and then set."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Reimbursement of a clone's purchases at a till, up to the venue's cap."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """ESC/POS output, including resistance to command injection through product names."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

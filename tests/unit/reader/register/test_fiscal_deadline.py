@@ -1,7 +1,5 @@
 """Warnings and closure of a register whose sales have not reached the fiscal API."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Customer receipts on paper and on screen."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import replace

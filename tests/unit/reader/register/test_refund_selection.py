@@ -1,7 +1,5 @@
 """Partial refunds by receipt number: selection of lines, and the payments that remain."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import replace

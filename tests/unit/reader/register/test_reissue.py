@@ -1,7 +1,5 @@
 """The account lookups behind `reissue` and `correct`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path

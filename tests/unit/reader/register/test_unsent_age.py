@@ -1,7 +1,5 @@
 """The age of the oldest unsent sale under restarts and wrong clocks."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

@@ -1,7 +1,5 @@
 """The CLOSED page after a storage failure."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Contrast and colour-blind legibility, computed from the shipped stylesheets."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The page in a real browser at common display sizes: no clipped text, finger-sized buttons, and input handling."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The page server over real connections: authentication, commands and resource bounds."""
 
-from __future__ import annotations
-
 import stat
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Pairing and unpairing of tablets."""
 
-from __future__ import annotations
-
 import stat
 from functools import partial
 

@@ -1,7 +1,5 @@
 """An approval authorises one tap at the device that asked, and reserves its amount until it is used or released."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

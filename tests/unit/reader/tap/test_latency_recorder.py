@@ -1,7 +1,5 @@
 """Tap timing: stages, waits and paint reports."""
 
-from __future__ import annotations
-
 import gc
 import threading
 from collections.abc import Iterator

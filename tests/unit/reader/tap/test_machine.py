@@ -1,7 +1,5 @@
 """Tap machine scenarios: orders, declines and torn writes."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Invariants of the tap machine under arbitrary sequences of events and faults."""
 
-from __future__ import annotations
-
 from collections import Counter as Tally
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Recovery of the tap machine after a crash at each step of a tap."""
 
-from __future__ import annotations
-
 import pytest
 
 from reader.orders.intent import decode_intent

@@ -1,7 +1,5 @@
 """Orders paid by cash, bank card or several wristbands, and their refunds."""
 
-from __future__ import annotations
-
 import pytest
 
 from mesh.core.kinds import Role

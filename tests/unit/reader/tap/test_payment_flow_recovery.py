@@ -1,7 +1,5 @@
 """Split payments across restarts, torn taps and late card terminal results."""
 
-from __future__ import annotations
-
 from mesh.core.kinds import Operation
 from reader.display.lines import format_line
 from reader.payments.handler import Pay

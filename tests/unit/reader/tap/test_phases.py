@@ -1,7 +1,5 @@
 """The tap scenarios together cover exactly the edges of the transition table."""
 
-from __future__ import annotations
-
 import pytest
 
 from reader.tap.phases import TRANSITIONS

@@ -1,7 +1,5 @@
 """Commands and timeouts that end an armed order, so that no guest pays for another."""
 
-from __future__ import annotations
-
 import pytest
 
 from mesh.core.kinds import Operation

@@ -1,7 +1,5 @@
 """A torn reissue counts as paid, whether or not it reached the new wristband."""
 
-from __future__ import annotations
-
 from mesh.core.kinds import Operation
 from mesh.payments.entries.ticket import CreditPart
 from mesh.payments.views.wristbands.number import wristband_number

@@ -1,7 +1,5 @@
 """Offline limits follow the account: no copy of a wristband gets them anew."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

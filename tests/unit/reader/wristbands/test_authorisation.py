@@ -1,7 +1,5 @@
 """Authorisation against forged balances, unbacked payouts, till caps and unspendable top-ups."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Wristband lifecycle scenarios: issue, void, payout, reissue and balance enquiry."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A bar that lacks a guest's top-up lets the guest spend all of it, and lets copies take no more than the exposure."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -1,7 +1,5 @@
 """The four offline limits, their reset, and the velocity and online check trackers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

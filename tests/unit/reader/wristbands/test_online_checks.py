@@ -1,7 +1,5 @@
 """Online checks: the ledger's responses, their verification, and acknowledgement coverage."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import permutations
 from pathlib import Path

@@ -3,8 +3,6 @@
 In each, one bar tries a rejected design. The till, the gateway and the ledger are unchanged.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 from enum import Enum, auto

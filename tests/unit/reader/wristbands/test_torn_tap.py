@@ -4,8 +4,6 @@ The slot may then mix two records. With a mixed key id and their common parent, 
 unknown writer.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from mesh.core.kinds import Operation

@@ -1,7 +1,5 @@
 """The end-of-night reports: cash by till, exceeded caps, reimbursements and takings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The ledger posts every sale once, however often it is uploaded, and pays the bar whichever device misbehaves."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

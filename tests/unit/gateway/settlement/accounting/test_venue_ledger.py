@@ -3,8 +3,6 @@
 The reference is a ledger with incremental posting disabled. In-memory and SQLite storage must both match it.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Sequence
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Authentication and error responses of the online shop API."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Ledger snapshots, backups, and the detection of incomplete copies."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Monotonicity and determinism of the planning model."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The courier HTTP server: its page, request validation and pickup logging."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass

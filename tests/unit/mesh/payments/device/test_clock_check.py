@@ -1,7 +1,5 @@
 """The rule for an evidently wrong clock."""
 
-from __future__ import annotations
-
 import pytest
 
 from mesh.payments.device.clock_check import ClockEvidence, ClockFault, find_clock_fault

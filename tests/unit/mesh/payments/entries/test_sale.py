@@ -1,7 +1,5 @@
 """SALE entries: validation, and their commitment to the tap that paid them."""
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import closing
 from dataclasses import replace

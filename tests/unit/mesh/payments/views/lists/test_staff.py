@@ -1,7 +1,5 @@
 """Staff lists: import, PINs and validation."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

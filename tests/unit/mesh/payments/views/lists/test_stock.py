@@ -1,7 +1,5 @@
 """Deliveries: import, deduplication, and overselling in the ledger."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Selection of the current bundle key, and its recipients."""
 
-from __future__ import annotations
-
 import hashlib
 from itertools import permutations
 from typing import Final

@@ -1,7 +1,5 @@
 """Lookup of device certificates by serial number and key id."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """Latency histograms: encoding, merging and attribution of slow taps."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Detection of bars that have not shut down or are running twice."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import permutations
 

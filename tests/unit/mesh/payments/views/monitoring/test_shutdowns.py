@@ -1,7 +1,5 @@
 """Clean shutdowns and their unfinished taps, until the reader restarts."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

@@ -1,7 +1,5 @@
 """Daily totals and Z reports: a worked example, and their invariants."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Sales by product, hour, VAT rate and payment method agree with the Z reports."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from pathlib import Path

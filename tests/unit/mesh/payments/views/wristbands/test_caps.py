@@ -1,7 +1,5 @@
 """Caps on a till's credits and payouts, and the reporting of violations."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from mesh.core.entry import decode_entry

@@ -1,7 +1,5 @@
 """Identification of readers that are the sole witness of repeated double spends."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

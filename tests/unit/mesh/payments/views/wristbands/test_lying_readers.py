@@ -1,7 +1,5 @@
 """The damage that dishonest readers can do, alone or colluding, and how revocation ends it (docs/spec/chips.md)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from itertools import permutations

@@ -1,7 +1,5 @@
 """A record written by a revoked reader is accepted if a valid entry confirms it, or its account covers it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 
