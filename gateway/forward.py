@@ -24,6 +24,7 @@ from typing import Protocol
 
 from gateway.settlement_api import BatchResult, BatchStatus, HeadsResponse, OfferedBatch
 from mesh import limits
+from mesh.core.backoff import backoff_s
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 
@@ -361,7 +362,9 @@ class Forwarder:
 
     def _backoff_s(self, attempts: int, ceiling_s: float = limits.UPSTREAM_RETRY_S_MAX) -> float:
         """Exponential backoff, with jitter so that gateways do not all retry at once."""
-        longest = min(ceiling_s, limits.UPSTREAM_RETRY_S_MAX, limits.UPSTREAM_RETRY_S * 2.0 ** min(attempts - 1, 16))
+        longest = backoff_s(
+            attempts - 1, first_s=limits.UPSTREAM_RETRY_S, longest_s=min(ceiling_s, limits.UPSTREAM_RETRY_S_MAX)
+        )
         return longest * self._random.uniform(0.5, 1.0)
 
 

@@ -41,6 +41,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from importlib.util import cache_from_source
+from itertools import batched
 from pathlib import Path
 from typing import Final
 
@@ -205,8 +206,8 @@ def run_mutant(snapshot: Path, mutant: Mutant) -> MutantResult:
 def check_baseline(snapshot: Path, mutants: Sequence[Mutant]) -> str | None:
     """Run all named tests in the snapshot itself, which also compiles them. Return their output if they fail."""
     tests = list(dict.fromkeys(test for mutant in mutants for test in mutant.tests))
-    for first in range(0, len(tests), _BASELINE_TESTS_MAX):
-        process = run_python(snapshot, _pytest(tests[first : first + _BASELINE_TESTS_MAX]))
+    for part in batched(tests, _BASELINE_TESTS_MAX):
+        process = run_python(snapshot, _pytest(part))
         if process.returncode:
             return f"without any mutant:\n{process.stdout[-3000:]}{process.stderr[-1000:]}"
     return None

@@ -20,6 +20,7 @@ from enum import Enum
 from typing import Final
 
 from gateway.forward import Randomness
+from mesh.core.backoff import backoff_s
 
 EVENTS_INITIAL: Final = 100
 EVENTS_MAX: Final = 1000
@@ -207,7 +208,7 @@ class DeliveryPolicy:
         self._failures += 1
         if response.kind is DeliveryStatus.FAILED and self._failures % FAILURES_PER_NONCE == 0:
             self.nonce += 1
-        longest = min(RETRY_S_MAX, RETRY_S * 2.0 ** min(self._failures - 1, 16))
+        longest = backoff_s(self._failures - 1, first_s=RETRY_S, longest_s=RETRY_S_MAX)
         self.pause_s = max(longest * self._random.uniform(0.5, 1.0), response.pause_s)
 
     def adopt_clock(self, response: BackendResponse) -> bool:

@@ -21,6 +21,7 @@ from gateway.fiscal.resources import ApiError, ApiResource
 from gateway.fiscal.settings import ResolvedId
 from gateway.fiscal.state import Chain, SendMode
 from gateway.fiscal.takeover import LedgerIncomplete
+from mesh.core.backoff import backoff_s
 from mesh.payments.formats.fiscal_mark import FiscalMark
 
 IDLE_S: Final = 1.0
@@ -239,7 +240,7 @@ class SystemAgent:
         """Report a failure and return the retry delay (exponential backoff with jitter)."""
         self._failures += 1
         self._report_error(f"{message}. {advice}")
-        return min(RETRY_S_MAX, 2.0 ** min(self._failures - 1, 16)) * self._context.jitter(0.5, 1.0)
+        return backoff_s(self._failures - 1, first_s=1.0, longest_s=RETRY_S_MAX) * self._context.jitter(0.5, 1.0)
 
     def _report_error(self, error: str) -> None:
         """Report `error` unless it repeats the previous one. An empty string clears the error."""

@@ -20,6 +20,7 @@ from gateway.upstreams.http_client import HttpClient
 from gateway.upstreams.http_errors import RequestFailed
 from gateway.upstreams.proxy import DEFAULT_PORTS
 from gateway.upstreams.retry_after import parse_http_date, retry_after_s
+from mesh.core.backoff import backoff_s
 from mesh.errors import LocalError
 from mesh.redaction import redact_address
 from mesh.web.http import JSON, Request, Response, parse_json
@@ -134,8 +135,8 @@ class ApiThrottle:
             self._failures = 0
             return
         # Jitter spreads out the retries.
-        backoff_s = min(BACKOFF_S_MAX, 2.0 ** min(self._failures, 16)) * self._jitter(0.5, 1.0)
-        pause = response.retry_after_s + self._jitter(0.0, 0.5) if response.retry_after_s else backoff_s
+        delay_s = backoff_s(self._failures, first_s=1.0, longest_s=BACKOFF_S_MAX) * self._jitter(0.5, 1.0)
+        pause = response.retry_after_s + self._jitter(0.0, 0.5) if response.retry_after_s else delay_s
         self._failures += 1
         self._until = max(self._until, trio.current_time() + pause)
 

@@ -8,6 +8,7 @@ empty has a low age as long as it keeps up.
 
 from collections import deque
 from dataclasses import dataclass
+from itertools import batched
 from typing import Final
 
 GROUPS_MAX: Final = 1024
@@ -39,8 +40,7 @@ class BacklogAge:
         self._remove(self.count - count, oldest=False)
         if count > self.count:
             if len(self._groups) >= GROUPS_MAX:
-                groups = list(self._groups)
-                pairs = (groups[index : index + 2] for index in range(0, len(groups), 2))
+                pairs = batched(self._groups, 2)
                 self._groups = deque(_Group(sum(group.count for group in pair), pair[0].since_s) for pair in pairs)
             self._groups.append(_Group(count - self.count, now_s))
             self.count = count

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Callable, Iterable
+from itertools import batched
 
 from mesh.limits import ACK_BATCH_BURST_MAX, ACK_BATCH_INTERVAL_S, ACK_BATCH_LOGS_MAX, ACK_SNAPSHOT_BATCHES
 
@@ -60,5 +61,4 @@ class BatchSchedule:
 
 
 def _split(log_ids: Iterable[bytes]) -> list[list[bytes]]:
-    ordered = sorted(log_ids)
-    return [ordered[start : start + ACK_BATCH_LOGS_MAX] for start in range(0, len(ordered), ACK_BATCH_LOGS_MAX)]
+    return [list(group) for group in batched(sorted(log_ids), ACK_BATCH_LOGS_MAX)]

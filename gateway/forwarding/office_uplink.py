@@ -1,6 +1,7 @@
 """The office's use of its uplink: syncing on demand, so that an office far from the site can fetch and publish."""
 
 from contextlib import suppress
+from itertools import batched
 from typing import Final
 
 import trio
@@ -91,8 +92,8 @@ class OfficeUplink:
         ]
         client = create_client(self._device, self._uplink.addresses[0])
         try:
-            for start in range(0, len(log_ids), ACK_BATCH_LOGS_MAX):
-                if batch := await client.acknowledgement_batch(log_ids[start : start + ACK_BATCH_LOGS_MAX]):
+            for group in batched(log_ids, ACK_BATCH_LOGS_MAX):
+                if batch := await client.acknowledgement_batch(group):
                     verify_acknowledgement_batch(batch, self._device.root)
                     await logs.publish_batch(batch)
         finally:

@@ -4,7 +4,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 from typing import Final
 
@@ -83,7 +83,7 @@ def _replay(original: VenueLedger, rebuilt: VenueLedger) -> list[str]:
     differences = []
     rebuilt.disable_quotas()
     batches = _stored_batches(original)
-    while upload := list(islice(batches, BATCHES_PER_TRANSACTION)):
+    for upload in batched(batches, BATCHES_PER_TRANSACTION):
         for batch, result in zip(upload, rebuilt.accept(upload), strict=True):
             if result.code is not BatchStatus.ACCEPTED:
                 differences.append(f"log {batch.log_id.hex()} is inconsistent: {result.sentence or 'a gap'}")

@@ -6,6 +6,7 @@ devices return updates that the ledger had lost. It stores nothing but the entri
 """
 
 from collections.abc import Callable
+from itertools import batched
 from typing import Final
 
 from gateway.settlement.accounting.venue_ledger import VenueLedger
@@ -88,7 +89,7 @@ class StandingPublisher:
         rows = [wristband + due[wristband].encode() for wristband in sorted(due.keys() - self._changed)]
         # With the time as a minimum, a restored ledger's updates also supersede those that never come back to it.
         first_number = max(self._published.highest_number(self._certificate) + 1, time_ms)
-        parts = (rows[at : at + STANDINGS_PER_ENTRY_MAX] for at in range(0, len(rows), STANDINGS_PER_ENTRY_MAX))
+        parts = batched(rows, STANDINGS_PER_ENTRY_MAX)
         batches = [self._sign(StandingUpdate(number, part), time_ms) for number, part in enumerate(parts, first_number)]
         if batches:
             self._ledger.accept_own(batches)

@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 from typing import Final
 
@@ -68,7 +68,7 @@ def live_traffic(scratch: Path, entries: int, upload_entries: int, report: Calla
         logs = [map(decode_entry, chain.entries) for chain in ledger.chains()]
     in_order = heapq.merge(*logs, key=lambda entry: entry.time_ms)
     uploads = []
-    while page := list(islice(in_order, upload_entries)):
+    for page in batched(in_order, upload_entries):
         by_log: defaultdict[bytes, list[bytes]] = defaultdict(list)
         for entry in page:
             by_log[entry.log_id].append(entry.data)

@@ -14,6 +14,7 @@ import sys
 import tempfile
 import time
 from functools import partial
+from itertools import batched
 from pathlib import Path
 
 import click
@@ -147,9 +148,9 @@ def measure_baseline(directory: Path) -> None:
         freeze_loaded_objects()
         started = time.perf_counter()
         count = 0
-        for start in range(0, len(encoded), 40):
+        for part in batched(encoded, 40):
             with store.transaction():
-                for log_id, entries, blob in encoded[start : start + 40]:
+                for log_id, entries, blob in part:
                     batch = validate_batch(log_id, split_batch(entries, blob), blob)
                     decode_taps([fields[6] for fields in batch.fields if fields[5] == Kind.TAP])
                     if batch.first_seq == 0:

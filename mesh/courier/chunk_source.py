@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable
 from contextlib import closing
-from itertools import islice
+from itertools import batched
 from typing import Final
 
 import trio
@@ -38,7 +38,7 @@ class ChunkSource:
         """Return a snapshot of the logs to `include`. Its entries are committed to the stores."""
         logs: dict[bytes, LogSnapshot] = {}
         items = snapshot_logs(self._device.node, self._policy, include)
-        while step := list(islice(items, _LOGS_PER_STEP)):
+        for step in batched(items, _LOGS_PER_STEP):
             logs.update(step)
             await trio.lowlevel.checkpoint()
             await self._device.precedence.yield_to_tap()

@@ -8,6 +8,7 @@ import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from heapq import nlargest
+from itertools import batched
 from operator import attrgetter
 from typing import Final
 
@@ -94,8 +95,8 @@ def render_map(report: NightReport, zones: Sequence[Zone]) -> Markup:
 def _lay_out(report: NightReport, zones: Sequence[Zone]) -> Iterator[_Box]:
     y: float = _TOP
     width = _WIDTH if len(zones) == 1 else _COLUMN_WIDTH
-    for index in range(0, len(zones), 2):
-        row = [(zone, _place_nodes(zone, width), list(_captions(report, zone))) for zone in zones[index : index + 2]]
+    for pair in batched(zones, 2):
+        row = [(zone, _place_nodes(zone, width), list(_captions(report, zone))) for zone in pair]
         lowest = max((node.y + node.height for _, nodes, _ in row for node in nodes.values()), default=0)
         text_y = max(_TITLE_HEIGHT + _GRAPH_HEIGHT, lowest) + _LINE - 4
         height = text_y + max(_footer_height(zone, captions) for zone, _, captions in row) + 12

@@ -8,6 +8,7 @@ derives them from its root key, so a restored authority arrives at the same ones
 
 import hmac
 from collections.abc import Callable, Iterator, Sequence
+from itertools import batched
 from typing import Final
 
 from cryptography.exceptions import InvalidSignature
@@ -35,10 +36,10 @@ def sign_grants(
     """Yield the entry bodies that give the subject's secret to `members`."""
     secret = hmac.digest(root_key.private_bytes_raw(), _SECRET_DOMAIN + encode_serial(subject), "sha256")
     name = bundle_key.KeyName(1, bundle_key.key_id(secret))
-    for start in range(0, len(members), BUNDLE_BOXES_PER_ENTRY_MAX):
+    for group in batched(members, BUNDLE_BOXES_PER_ENTRY_MAX):
         boxes = {
             member.serial: bundle_key.seal_for(secret, member.link_key, random_bytes(bundle_key.SEED_BYTES))
-            for member in members[start : start + BUNDLE_BOXES_PER_ENTRY_MAX]
+            for member in group
         }
         fields = [encode_serial(subject), bundle_key.encode_sealed_keys(name, boxes)]
         yield encode([*fields, root_key.sign(_GRANT_DOMAIN + encode(fields))])

@@ -7,6 +7,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
+from itertools import batched
 from typing import Final
 
 import trio
@@ -73,8 +74,8 @@ class PublishingRound:
         await self._hand_over()
         # Each device is tried at every address that it announces, and at least twice.
         while pending := [peer for peer in self._pending() if self._attempts[peer.node] < max(2, len(peer.addresses))]:
-            for start in range(0, len(pending), DIALS_MAX):
-                await self._dial(pending[start : start + DIALS_MAX])
+            for peers in batched(pending, DIALS_MAX):
+                await self._dial(peers)
                 self._add_remembered()
 
     def _add_remembered(self) -> None:

@@ -10,6 +10,7 @@ import shutil
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import batched
 from pathlib import Path
 from typing import Final
 
@@ -270,8 +271,8 @@ async def devices_in_zones(venue: Path, zones: Collection[str]) -> list[str]:
 
 
 async def _append_zones(manager: Device, changes: Sequence[tuple[str, str]]) -> None:
-    for start in range(0, len(changes), _ZONES_PER_EDIT):
-        await append_edit(manager, ConfigEdit(device_zones=tuple(changes[start : start + _ZONES_PER_EDIT])))
+    for part in batched(changes, _ZONES_PER_EDIT):
+        await append_edit(manager, ConfigEdit(device_zones=part))
 
 
 async def edit_document(venue: Path, edit: ConfigEdit) -> VenueConfig:

@@ -8,7 +8,7 @@ advertised the head by then. Reminders repair a broken tree in about a second.
 import math
 from collections.abc import Callable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
-from itertools import groupby
+from itertools import batched, groupby
 from typing import Final
 
 from mesh.core.entry import Position
@@ -112,6 +112,5 @@ class Announcer:
         """Pack heads into messages in priority order. All heads of a message share one hop count."""
         heads.sort(key=lambda item: (priority_of(self._frontier, self._frontier.logs[item[0]]), self._hops(item[0])))
         for hops, group in groupby(heads, key=lambda item: self._hops(item[0])):
-            same_distance = tuple(group)
-            for start in range(0, len(same_distance), ANNOUNCE_LOGS_PER_FRAME_MAX):
-                yield Announce(same_distance[start : start + ANNOUNCE_LOGS_PER_FRAME_MAX], hops)
+            for part in batched(group, ANNOUNCE_LOGS_PER_FRAME_MAX):
+                yield Announce(part, hops)

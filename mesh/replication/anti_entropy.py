@@ -19,6 +19,7 @@ few small messages.
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import batched
 from typing import Final
 
 from mesh.core.entry import Position
@@ -222,8 +223,8 @@ class AntiEntropy:
         if differing > LOGS_PER_FRAME and self._links[link_id].peer.quota is not None:
             self._exchange.postpone(link_id, response.due_at + differing / SUMMARIES_PER_S)
         self._send_frontier(link_id, response.log_ids, effects)
-        for start in range(0, len(response.unknown), DIGESTS_PER_FRAME):
-            request = messages.SummaryRequest(tuple(response.unknown[start : start + DIGESTS_PER_FRAME]))
+        for part in batched(response.unknown, DIGESTS_PER_FRAME):
+            request = messages.SummaryRequest(part)
             effects.append(Send(link_id, messages.encode_message(request)))
 
     def _send_frontier(self, link_id: int, log_ids: Iterable[bytes], effects: list[Effect]) -> None:
@@ -325,5 +326,5 @@ def frontier_parts(
 ) -> Iterator[messages.FrontierPart]:
     """Pack summaries into frames by priority, because the peer fetches logs in the order it learns of them."""
     summaries = [log.summary() for log in in_transfer_order(frontier, log_ids, oldest_first=oldest_first)]
-    for start in range(0, len(summaries), LOGS_PER_FRAME):
-        yield messages.FrontierPart(tuple(summaries[start : start + LOGS_PER_FRAME]))
+    for part in batched(summaries, LOGS_PER_FRAME):
+        yield messages.FrontierPart(part)

@@ -13,6 +13,7 @@ after a restart it treats its entries as unreplicated until peers acknowledge th
 from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
+from itertools import batched
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.revocation import Revocations
@@ -111,8 +112,8 @@ class DurabilityTracker:
 
     def _build_acks(self, link: int, heights: Mapping[bytes, int]) -> list[Send]:
         logs = [(log_id, seq) for log_id, seq in heights.items() if self._is_one_chain(log_id)]
-        parts = [logs[start : start + ACK_LOGS_PER_FRAME_MAX] for start in range(0, len(logs), ACK_LOGS_PER_FRAME_MAX)]
-        return [Send(link, encode_message(DurableAck(tuple(part)))) for part in parts]
+        parts = batched(logs, ACK_LOGS_PER_FRAME_MAX)
+        return [Send(link, encode_message(DurableAck(part))) for part in parts]
 
     def _is_one_chain(self, log_id: bytes) -> bool:
         attached = sum(1 for _ in self._frontier.logs[log_id].attached())

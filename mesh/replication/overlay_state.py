@@ -5,6 +5,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from mesh.core.backoff import backoff_s
+
 SPREAD_S: Final = 0.2
 """Jitter window for dials, so that devices do not all react to a discovery at the same moment."""
 RETRY_S_MIN: Final = 0.2
@@ -43,7 +45,7 @@ class DialCandidate:
     def record_failure(self, now: float, jitter: Jitter) -> None:
         self.failures += 1
         self.failed_at = now
-        self.pause_s = jitter(0.75, 1.0) * min(RETRY_S_MAX, RETRY_S_MIN * 2.0 ** min(self.failures, 16))
+        self.pause_s = jitter(0.75, 1.0) * backoff_s(self.failures, first_s=RETRY_S_MIN, longest_s=RETRY_S_MAX)
 
 
 @dataclass(slots=True)
@@ -68,6 +70,6 @@ class ZoneBackoff:
     misses: int = 0
 
     def record_failure(self, now: float, jitter: Jitter) -> None:
-        longest = min(ZONE_PAUSE_S_MAX, SPREAD_S * 2.0 ** min(self.misses, 16))
+        longest = backoff_s(self.misses, first_s=SPREAD_S, longest_s=ZONE_PAUSE_S_MAX)
         self.misses += 1
         self.next_at = max(self.next_at, now + longest * jitter(0.5, 1.0))

@@ -1,7 +1,7 @@
 """The text output of `tapmesh cases`, rendered from its JSON documents."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import zip_longest
+from itertools import batched, zip_longest
 from typing import Final
 
 from gateway.office.text.cases_json import Fields, tap_fields
@@ -59,9 +59,9 @@ def show_lines(document: Fields) -> Iterator[str]:
         credited = f", after a credit of {money(case['credited_minor'])}" if case["credited_minor"] else ""
         yield f"Wristband {case['wristband']} {state}. Balance: {money(case['balance_minor'])}{credited}."
         yield from case_notes(case, money)
-        for start in range(0, len(case["branches"]), _BRANCHES_PER_ROW):
+        for branches in batched(case["branches"], _BRANCHES_PER_ROW):
             yield ""
-            yield from _branch_table(case["branches"][start : start + _BRANCHES_PER_ROW], money)
+            yield from _branch_table(branches, money)
         yield ""
         yield from _status_lines(case, is_netted=bool(document.get("replacement", {}).get("netted_minor")))
     if replacement := document.get("replacement"):
@@ -251,8 +251,7 @@ def _after_reissue_lines(case: Fields, *, is_netted: bool) -> Iterator[str]:
 def proof_lines(proof: Fields) -> Iterator[str]:
     taps = proof["taps"]
     yield f"Valid: the same balance of wristband {proof['wristband']} was spent {len(taps)} times (case {proof['id']})."
-    for start in range(0, len(taps), _BRANCHES_PER_ROW):
-        row = taps[start : start + _BRANCHES_PER_ROW]
+    for row in batched(taps, _BRANCHES_PER_ROW):
         yield ""
         yield from format_table([("Branch", *(tap["branch"] for tap in row)), *_tap_rows(row, str)])
     yield ""

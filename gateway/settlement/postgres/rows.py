@@ -8,7 +8,7 @@ import secrets
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cached_property, partial
-from itertools import count, islice, repeat
+from itertools import batched, count, repeat
 from typing import Any, Final
 
 from gateway.settlement.accounting import rows
@@ -272,6 +272,5 @@ class PostgresRows:
 
 
 def _pages[Key](keys: Iterable[Key]) -> Iterator[list[Key]]:
-    remaining = iter(keys)
-    while page := list(islice(remaining, PAGE_KEYS)):
-        yield page
+    """Return lists, because psycopg sends only those as arrays."""
+    return map(list, batched(keys, PAGE_KEYS))

@@ -1,7 +1,8 @@
 """Posts generated commits to the settlement service's real ledger, as a gateway's uploads would."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import batched
 from pathlib import Path
 
 from gateway.settlement.sqlite_store import SqliteLedger
@@ -53,7 +54,7 @@ class LedgerWriter:
                 raise LocalError(f"the ledger has {state}, but {log} was acknowledged; please report this bug")
 
 
-def _split(entries: list[bytes]) -> Iterator[list[bytes]]:
+def _split(entries: list[bytes]) -> Iterator[Sequence[bytes]]:
     """Split a log's entries into batches that are within the protocol's limits."""
     count = min(BATCH_ENTRIES_MAX, BATCH_BYTES_MAX // len(encode_batch([max(entries, key=len)])))
-    return (entries[start : start + count] for start in range(0, len(entries), count))
+    return batched(entries, count)

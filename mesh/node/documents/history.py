@@ -8,7 +8,7 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from copy import copy
-from itertools import filterfalse
+from itertools import batched, filterfalse
 from typing import Any, Final, NamedTuple
 
 from automerge import core
@@ -306,7 +306,7 @@ def _split_into_batches(changes: Sequence[Change]) -> list[Sequence[Change]]:
     if _has_many_new_actors(changes):
         return [changes]
     size = max(_BATCH_CHANGES_MIN, len(changes) // _BATCHES)
-    return [changes[start : start + size] for start in range(0, len(changes), size)]
+    return list(batched(changes, size))
 
 
 def _find_unreadable(changes: Sequence[Change]) -> Change:

@@ -11,6 +11,7 @@
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import batched
 from pathlib import Path
 from typing import Final
 
@@ -98,8 +99,7 @@ class ImportPlan:
 
 
 def _split[Value](by_ticket: Mapping[bytes, Value]) -> Iterator[dict[bytes, Value]]:
-    rows = sorted(by_ticket.items())
-    return (dict(rows[start : start + TICKET_LIST_ROWS_MAX]) for start in range(0, len(rows), TICKET_LIST_ROWS_MAX))
+    return map(dict, batched(sorted(by_ticket.items()), TICKET_LIST_ROWS_MAX))
 
 
 def import_credit(

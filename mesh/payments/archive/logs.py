@@ -9,7 +9,7 @@ from binascii import hexlify, unhexlify
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import suppress
 from io import BufferedReader, RawIOBase
-from itertools import islice
+from itertools import batched
 from typing import Final, cast
 from zipfile import ZipFile
 
@@ -65,7 +65,7 @@ def _has_secret(fields: Fields) -> bool:
 def read_log(archive: ZipFile, log_id: bytes) -> Iterator[EntryBatch]:
     """Yield a log's entries in the order of its file, or raise `PeerError`. Signatures are not verified."""
     entries = read_lines(archive, log_id)
-    while page := list(islice(entries, BATCH_ENTRIES_MAX)):
+    for page in batched(entries, BATCH_ENTRIES_MAX):
         yield from _split_into_chains(log_id, page)
 
 

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import batched
 from typing import Final
 
 from zeroconf import ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
@@ -260,9 +261,7 @@ def _probe_all(prober: Prober, configured: Sequence[str], found: Sequence[PeerFo
     near = [peer for peer in found if peer.node == own_node or peer.is_gateway or plain_zone(peer.zone) == zone]
     near.sort(key=lambda peer: (peer.node != own_node, not peer.is_gateway))
     groups = near, [peer for peer in found if peer not in near]
-    batches = [
-        group[start : start + PROBES_AT_ONCE] for group in groups for start in range(0, len(group), PROBES_AT_ONCE)
-    ]
+    batches = [batch for group in groups for batch in batched(group, PROBES_AT_ONCE)]
     with ThreadPoolExecutor(PROBES_AT_ONCE) as pool:
         results.update(zip(configured, pool.map(probe_configured, configured), strict=True))
         for batch in batches:

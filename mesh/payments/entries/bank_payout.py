@@ -14,6 +14,7 @@ contain a name or an account number. :mod:`mesh.payments.views.wristbands.payout
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from itertools import batched
 from typing import Final, NamedTuple
 
 from mesh.core.codec import decode_array, decode_validated, encode
@@ -120,8 +121,7 @@ def split_release(
     run: bytes, created_ms: int, terms: bytes, digest: bytes, payouts: Sequence[PayoutRef]
 ) -> Iterator[PayoutRelease]:
     """Yield the bodies that release these payouts."""
-    for first in range(0, len(payouts), RELEASED_PER_ENTRY_MAX):
-        part = tuple(payouts[first : first + RELEASED_PER_ENTRY_MAX])
+    for part in batched(payouts, RELEASED_PER_ENTRY_MAX):
         yield PayoutRelease(run, created_ms, terms, digest, len(payouts), part)
 
 

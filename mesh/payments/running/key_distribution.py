@@ -7,6 +7,7 @@ Each is published in the control log as one sealed box (public-key encryption) p
 import os
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
+from itertools import batched
 from typing import Protocol
 
 from mesh.core.bundle_key import KEY_BYTES, SEED_BYTES, KeyName, encode_sealed_keys, key_id, open_boxes, seal_for
@@ -113,8 +114,6 @@ async def publish_key(
             boxes[certificate.serial] = seal_for(key, certificate.link_key, random_bytes(SEED_BYTES))
         except PeerError:
             left_out.append(certificate.name)
-    serials = sorted(boxes)
-    for start in range(0, len(serials), BUNDLE_BOXES_PER_ENTRY_MAX):
-        part = {serial: boxes[serial] for serial in serials[start : start + BUNDLE_BOXES_PER_ENTRY_MAX]}
-        await device.append(Lane.CONTROL, kind, encode_sealed_keys(name, part))
+    for part in batched(sorted(boxes.items()), BUNDLE_BOXES_PER_ENTRY_MAX):
+        await device.append(Lane.CONTROL, kind, encode_sealed_keys(name, dict(part)))
     return tuple(left_out)

@@ -14,8 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass, field
 from enum import Enum
+from itertools import batched, groupby
 from itertools import chain as chained
-from itertools import groupby, islice
 from pathlib import Path
 from typing import Final
 
@@ -227,7 +227,7 @@ def _walk_branch(walk: _LogWalk, branch: BranchRow | None, places: list[BatchPla
     if branch is not None and branch.from_seq == 0:
         chain.prev = NO_PREV
     entries = _read_branch(walk, chain, places)
-    while batch := list(islice(entries, _BATCH_ENTRIES)):
+    for batch in batched(entries, _BATCH_ENTRIES):
         _check_signatures(walk, chain, batch)
         walk.report.entries += len(batch)
         walk.on_progress(walk.report.entries)
@@ -287,12 +287,12 @@ def _read_row(walk: _LogWalk, chain: _ChainCursor, row: StoredBatch) -> Iterator
         yield entry, linked
 
 
-def _check_signatures(walk: _LogWalk, chain: _ChainCursor, batch: list[_LinkedEntry]) -> None:
+def _check_signatures(walk: _LogWalk, chain: _ChainCursor, batch: Sequence[_LinkedEntry]) -> None:
     genesis = walk.genesis
     if genesis is None:
         walk.report.unchecked += len(batch)
         return
-    chunks = [batch[start : start + _CHUNK_ENTRIES] for start in range(0, len(batch), _CHUNK_ENTRIES)]
+    chunks = list(batched(batch, _CHUNK_ENTRIES))
     results = walk.pool.map(_are_signed, chunks, [genesis.certificate.log_key] * len(chunks))
     walk.report.signatures += len(batch)
     walk.cutoffs.add_entries(walk.rows.path.name, genesis, batch)

@@ -3,7 +3,7 @@
 A revocation may be read after the logs that it affects, even from another file, so results are computed last.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from mesh.core.certificate import VenueRoot
@@ -48,7 +48,7 @@ class CutoffChecker:
         except PeerError:
             return
 
-    def add_entries(self, file: str, genesis: Genesis, entries: list[tuple[Entry, bool]]) -> None:
+    def add_entries(self, file: str, genesis: Genesis, entries: Sequence[tuple[Entry, bool]]) -> None:
         """Record entries of one log, each paired with True if it links to the previous entry."""
         # An honest device sends heartbeats until its revocation reaches it, and they move no money.
         if not entries or genesis.lane is Lane.TELEMETRY:
@@ -71,7 +71,7 @@ class CutoffChecker:
                 yield LogPastCutoff(log.file, log_id, log.device, trust.counted_to, log.last_seq)
 
 
-def _split_contiguous(entries: list[tuple[Entry, bool]]) -> Iterator[list[Entry]]:
+def _split_contiguous(entries: Sequence[tuple[Entry, bool]]) -> Iterator[list[Entry]]:
     segment: list[Entry] = []
     for entry, linked in entries:
         if segment and not (linked and entry.seq == segment[-1].seq + 1):

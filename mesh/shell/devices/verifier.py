@@ -8,6 +8,7 @@ entry commits to it through the hash chain.
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from itertools import batched
 from typing import Final
 
 import trio
@@ -85,9 +86,9 @@ class Verifier:
 
         async def verify(number: int, log_id: bytes, entries: list[bytes]) -> None:
             key = self._log_key(log_id)
-            for start in range(0, len(entries), _SLICE_ENTRIES):
+            for part in batched(entries, _SLICE_ENTRIES):
                 await self._yield_to_tap()
-                check = partial(find_bad_signature, log_id, entries[start : start + _SLICE_ENTRIES], key)
+                check = partial(find_bad_signature, log_id, part, key)
                 bad_seq = await self._in_thread(check, limiter=self._limiter)
                 if bad_seq is not None:
                     self._on_bad_signature(log_id, bad_seq)

@@ -11,7 +11,7 @@ from collections.abc import Collection, Generator, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import lru_cache
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 from typing import Any, Final
 
@@ -251,7 +251,7 @@ class CheckpointFile:
     def _build_blocks(self, writer: StoreFile, changes: Iterator[Change]) -> Iterator[Block | None]:
         """Yield the new blocks, and None after each short step."""
         builder, records = BlockBuilder(self._index.last_number), self._with_compaction(writer, changes)
-        while step := list(islice(records, _CHANGES_PER_STEP)):
+        for step in batched(records, _CHANGES_PER_STEP):
             yield from builder.add(step)
             yield None
         yield from builder.finish()

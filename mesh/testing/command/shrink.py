@@ -8,6 +8,7 @@ or the run budget is spent. The result is only a local minimum, because every ch
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import batched
 from typing import Any, Final
 
 from mesh.testing.scenario import BadScenario, CourierConfig, Scenario, ZoneConfig, validate_scenario
@@ -130,7 +131,7 @@ def _bisections(names: list[str]) -> Iterator[tuple[str, ...]]:
     """Yield all names, then halves, quarters and so on, down to single names."""
     size = len(names)
     while size:
-        yield from (tuple(names[start : start + size]) for start in range(0, len(names), size))
+        yield from batched(names, size)
         size //= 2
 
 

@@ -1,6 +1,7 @@
 """The bootstrap bundle that devices receive at enrolment: venue configuration, certificates and first bundle key."""
 
 from collections.abc import Sequence
+from itertools import batched
 
 from mesh.core.bundle_key import KeyName, encode_sealed_keys, key_id, may_hold_bundle_key, seal_for
 from mesh.core.chain import NONCE_BYTES, EntryBatch, encode_genesis, validate_batch
@@ -49,18 +50,16 @@ class BootstrapLog:
             self._append(Kind.DEVICE, device.certificate.der)
         if scenario.phones.count or scenario.actions:
             self._append_bundle_key((*devices, settlement))
-        starts = range(0, len(self.entries), BATCH_ENTRIES_MAX)
         self.batches: list[EntryBatch] = [
-            validate_batch(self.log_id, self.entries[i : i + BATCH_ENTRIES_MAX]) for i in starts
+            validate_batch(self.log_id, part) for part in batched(self.entries, BATCH_ENTRIES_MAX)
         ]
 
     def _append_bundle_key(self, devices: Sequence[EnrolledDevice]) -> None:
         key = derive_seed(self._office.venue.name, "bundle key")
         holders = [device.certificate for device in devices if may_hold_bundle_key(device.certificate.roles)]
         boxes = [(holder.serial, seal_for(key, holder.link_key, derive_seed(key, holder.serial))) for holder in holders]
-        for start in range(0, len(boxes), BUNDLE_BOXES_PER_ENTRY_MAX):
-            part = dict(boxes[start : start + BUNDLE_BOXES_PER_ENTRY_MAX])
-            self._append(Kind.BUNDLE_KEY, encode_sealed_keys(KeyName(1, key_id(key)), part))
+        for part in batched(boxes, BUNDLE_BOXES_PER_ENTRY_MAX):
+            self._append(Kind.BUNDLE_KEY, encode_sealed_keys(KeyName(1, key_id(key)), dict(part)))
 
     def _append(self, kind: Kind, body: bytes) -> bytes:
         entry = sign_entry(
