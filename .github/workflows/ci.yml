@@ -1,4 +1,4 @@
-# `make presubmit` on the oldest and newest supported Python, the library's tests on Windows and macOS, and `.ci/run` in shards.
+# `make presubmit`, the library's tests on Windows and macOS, and `.ci/run` in shards.
 # This has not run on GitHub yet.
 name: CI
 
@@ -14,20 +14,17 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.14"]
-    env:
-      PYTHON: python${{ matrix.python }}
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # Tests run the released versions from the history.
+          fetch-depth: 0 # A test runs the previous release from the history.
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          python-version-file: .python-version
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: tools/javascript/package.json
       - name: Let Chromium create its sandbox # Ubuntu 24.04 denies user namespaces to ordinary users.
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: make presubmit
@@ -45,7 +42,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: python -m pip install --require-hashes -r requirements.lock
       - run: python -m pip install --no-deps -e .
       # `make test-wine` runs this last command too.
@@ -76,6 +73,11 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      - uses: astral-sh/setup-uv@v7
+      - run: uv python install # The builds of actions/setup-python are for the host's Ubuntu.
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: tools/javascript/package.json
       # These tests boot machines with systemd-nspawn, which needs more of the host than a container has.
       - run: >-
           .ci/run ${{ matrix.shard }}

@@ -33,7 +33,7 @@ def find(path, **variables):
     return subprocess.run(command, cwd=path, env=environment, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize("minor", range(10, 16))
+@pytest.mark.parametrize("minor", range(11, 17))
 def test_accepted_versions_are_those_that_the_package_supports(path, minor):
     python = add_python(path / "python3", f"import ensurepip, venv; sys.version_info = (3, {minor}, 0)")
     found = find(path)
@@ -41,19 +41,27 @@ def test_accepted_versions_are_those_that_the_package_supports(path, minor):
         assert (found.returncode, found.stdout) == (0, f"{python}\n")
     else:
         assert (found.returncode, found.stdout) == (1, "")
-        assert "needs Python 3.11 to 3.14" in found.stderr
+        assert found.stderr.endswith("    uv python install 3.14\n")
 
 
 def test_broken_shim_is_skipped(path):
-    add_python(path / "python3", "sys.exit(127)")
-    python = add_python(path / "python3.13")
+    add_python(path / "python3.14", "sys.exit(127)")
+    python = add_python(path / "python3")
     assert find(path).stdout == f"{python}\n"
+
+
+@pytest.mark.parametrize("directory", [".", ".local/bin"], ids=["on the PATH", "where uv installs it"])
+def test_supported_version_is_found_beside_a_newer_default(path, directory):
+    add_python(path / "python3", "import ensurepip, venv; sys.version_info = (3, 15, 0)")
+    (path / directory).mkdir(parents=True, exist_ok=True)
+    python = add_python(path / directory / "python3.14")
+    assert find(path, HOME=str(path)).stdout == f"{python}\n"
 
 
 def test_missing_ensurepip_names_the_debian_package(path):
     add_python(path / "python3", "sys.modules['ensurepip'] = None")
     found = find(path)
-    assert found.returncode == 1 and "apt-get install python3-venv" in found.stderr
+    assert found.returncode == 1 and "apt-get install python3.14-venv" in found.stderr
 
 
 def test_explicit_interpreter_is_never_replaced_by_another(path):
