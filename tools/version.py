@@ -7,13 +7,15 @@ Source that matches no commit (uncommitted changes, or a copy without git metada
 labelled ``+local``. Only the standard library is used, because setuptools imports this module.
 """
 
+import runpy
 import subprocess
 from datetime import UTC, datetime
 from email.parser import HeaderParser
 from pathlib import Path
 from typing import Final
 
-SERIES: Final = "0.7"
+SERIES: Final[str] = runpy.run_path(str(Path(__file__).parents[1] / "mesh" / "version.py"))["SERIES"]
+"""Not imported, because setuptools does not put the tree on the path."""
 SOURCES: Final = ("pyproject.toml", "mesh", "reader", "gateway", "packaging", "deploy", "docs")
 ARCHIVED_COMMIT: Final = "tools/archived-commit"
 """`git archive` writes the commit's time and hash into this file; see .gitattributes."""

@@ -25,9 +25,10 @@ from mesh.errors import PeerError
 from mesh.limits import UPSTREAM_POLL_S
 from mesh.payments.device.upgrades import UpgradeTracker
 from mesh.payments.entries.clocks import LEDGER
+from mesh.payments.entries.release import UNSTATED, parse_release
 from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
+from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.acknowledgement import decode_acknowledgement
-from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.ports import BatchSource, Chunk
 from mesh.replication.events import BatchImported
@@ -214,10 +215,8 @@ async def _serve_connections(
     async def serve() -> None:
         client, roles = create_client(device, upstream, long_polls=True), device.certificate.roles
         try:
-            if Role.GATEWAY in roles and not rules_of(device.views.rules.known(device.certificate.serial)).is_latest:
-                with suppress(PeerError):  # Retried after the next reconnection.
-                    rules = (await client.report("/v1/status")).get("rules")
-                    await on_rules_version(min(rules, RULES_LATEST) if type(rules) is int else RULES_INITIAL)
+            with suppress(PeerError):  # Retried after the next reconnection.
+                await _learn_versions(device, client, on_rules_version)
             if Role.SETTLEMENT not in roles:  # A ledger's own gateway shows heartbeats to people, so it keeps polling.
                 await _watch(sender, client)
         finally:
@@ -230,6 +229,19 @@ async def _serve_connections(
             nursery.start_soon(serve)
             await connections.receive()
             nursery.cancel_scope.cancel()
+
+
+async def _learn_versions(
+    device: Device, client: SettlementClient, on_rules_version: Callable[[int], Awaitable[None]]
+) -> None:
+    """Ask at each connection, because an upgrade of the service ends the previous one."""
+    status = await client.report("/v1/status")
+    assert client.peer is not None
+    release = parse_release(status["release"]) if "release" in status else UNSTATED
+    device.ledger_releases[key_id(client.peer.log_key)] = release
+    if Role.GATEWAY in device.certificate.roles:
+        rules = status.get("rules")
+        await on_rules_version(min(rules, RULES_LATEST) if type(rules) is int else RULES_INITIAL)
 
 
 async def _watch(sender: Replicator, client: SettlementClient) -> None:

@@ -11,8 +11,8 @@ from mesh.dashboard.sections import device_state
 from mesh.dashboard.text import natural_order
 from mesh.office.join_codes import read_code_records
 from mesh.office.join_server import unused_codes
-from mesh.payments.entries.rules import RULES_WRITERS
-from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.entries.release import UNSTATED, Release
+from mesh.payments.views.night.releases import find_outdated, find_releases
 from mesh.payments.views.night.report import BY_COURIER, Presence
 from mesh.payments.views.night.undelivered import locate_devices
 from mesh.shell.identity.authority import Authority
@@ -33,6 +33,7 @@ STATES: Final = {
 }
 ROLE_NAMES: Final = {role: role.value for role in Role} | {Role.READER: "bar register"}
 """As the form that adds a device names them."""
+_OUT_OF_SERVICE: Final = frozenset({"written_off", "retired", "revoked"})
 _TONES: Final = {"active": "good", "waiting": "warning", "no_contact": "warning", "silent": "alarm", "revoked": "bad"}
 
 
@@ -51,7 +52,8 @@ class DeviceRow:
     """What there is to add to the state's label."""
     fingerprint: str = ""
     """Empty until it has joined."""
-    version: str = ""
+    release: str = ""
+    needs_update: bool = False
     presence: Presence | None = None
 
     @property
@@ -94,6 +96,9 @@ def device_rows(authority: Authority, replica: Replica) -> list[DeviceRow]:
     states |= {serial: bar.shown_state for serial, bar in bars.items()}
     states |= dict.fromkeys(authority.released(), "retired")
     states |= {one.serial: "revoked" for one in authority.revocations()} | {replica.holdings.certificate.serial: "own"}
+    releases = find_releases(views, replica.holdings.certificate)
+    in_service = (device for device in authority.issued() if states.get(device.serial) not in _OUT_OF_SERVICE)
+    outdated = {device.serial for device in find_outdated(releases, in_service)}
     zones = locate_devices(views, {})
     listed_zones = {record.place.name: record.place.zone for record in read_code_records(authority)}
     rows = [DeviceRow(one.name, one.roles, one.zone or "", "waiting") for one in unused_codes(authority)]
@@ -106,14 +111,15 @@ def device_rows(authority: Authority, replica: Replica) -> list[DeviceRow]:
         if state == "revoked" and views.returns.is_back(one.serial):
             parts.append("Found")
         zone = zones.get(one.serial) or listed_zones.get(one.name) or ""
-        version = _version(views.rules.known(one.serial)) if one.roles & RULES_WRITERS else ""
+        release, needs_update = _name_release(releases.get(one.serial)), one.serial in outdated
         details = " · ".join(filter(None, parts))
-        rows.append(DeviceRow(one.name, one.roles, zone, state, details, one.fingerprint, version, presence))
+        rows.append(
+            DeviceRow(one.name, one.roles, zone, state, details, one.fingerprint, release, needs_update, presence)
+        )
     return sorted(rows, key=lambda row: (row.state != "waiting", row.is_former, natural_order(row.name)))
 
 
-def _version(rules: int) -> str:
-    """Devices report the newest accounting rules that they support, not their release."""
-    if rules_of(rules).is_initial:
+def _name_release(release: Release | None) -> str:
+    if release is None:
         return "Not reported"
-    return "Supports the newest rules" if rules_of(rules).is_latest else "Older rules: needs an update"
+    return f"{release} or earlier" if release == UNSTATED else str(release)

@@ -152,6 +152,8 @@ class Kind(IntEnum):
     """Staff have kept the guest's payment for a torn top-up; money lane."""
     METERED = 80
     """The process that writes this log does not download other sites' sales; telemetry lane."""
+    RELEASE = 81
+    """The releases that the process that writes this log and its settlement services run; telemetry lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

@@ -19,6 +19,7 @@ from mesh.payments.formatting.partial_amounts import PartialAmounts
 from mesh.payments.views.night.backend_problems import BACKEND_CODES, without_repeated_faults
 from mesh.payments.views.night.faults import FAULT_CODES
 from mesh.payments.views.night.presence_problems import GATEWAY_CODES, STALE_CODES
+from mesh.payments.views.night.releases import NEEDS_UPDATE
 from mesh.payments.views.night.report import DeviceState, NightReport, Problem, Severity
 from mesh.web.markup import Content, Markup, render, tag
 
@@ -26,7 +27,7 @@ PROBLEM_ROWS_MAX: Final = 8
 """About one screen. Beyond that, problems of one kind are folded under the worst of them."""
 GREEN_MS_MAX: Final = 12 * 3600 * 1000
 """This long after its last close, a complete night is no longer tonight."""
-_NEVER_GREEN: Final = STALE_CODES | GATEWAY_CODES | FAULT_CODES | BACKEND_CODES
+_NEVER_GREEN: Final = STALE_CODES | GATEWAY_CODES | FAULT_CODES | BACKEND_CODES | {NEEDS_UPDATE}
 _BARS_OFF: Final = "no_recent_contact"
 """Bars are switched off between nights, so the banner states this as a fact."""
 _SIGNS: Final = {

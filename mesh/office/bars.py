@@ -32,7 +32,7 @@ OWN_TERMINAL: Final = "own-terminal"
 METHOD_NAMES: Final = {method.name.lower(): method for method in OPTIONAL_METHODS} | {OWN_TERMINAL: PaymentMethod.CARD}
 _BY_HAND: Final = (
     "Staff key card amounts into a terminal, and confirm them at the register. A register's own terminal setting takes "
-    "precedence, and one with an older release needs that setting."
+    "precedence."
 )
 
 

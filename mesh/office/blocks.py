@@ -10,7 +10,7 @@ from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.night.undelivered import ignores_blocks, open_bars
+from mesh.payments.views.night.undelivered import open_bars
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.replacements import current_replacements, with_predecessors
 
@@ -21,7 +21,6 @@ class BlockDelivery:
 
     confirmed: list[str]
     unconfirmed: list[str]
-    outdated: list[str]
 
 
 async def block_wristband(manager: Device, number: str) -> str:
@@ -75,13 +74,11 @@ def find_delivery(views: DeviceViews, wristband: bytes) -> BlockDelivery:
     blocked = {wristband, *(block.wristband for block in views.blocks.in_force(wristband, views.cards))}
     update_ids = {update.id for card in blocked for update in views.urgent_updates.of_lost_wristband(card)}
     lacking = views.confirmations.unconfirmed(update_ids, [key_id(register.log_key) for register in registers])
-    delivery = BlockDelivery([], [], [])
+    delivery = BlockDelivery([], [])
     for register in registers:
         # A peer confirms for any register that stores the entry, so only the register's own report shows that it obeys.
-        has_reported = not rules_of(views.rules.known(register.serial)).is_initial
-        if ignores_blocks(views, register):
-            delivery.outdated.append(register.name)
-        elif has_reported and key_id(register.log_key) not in lacking:
+        obeys = rules_of(views.rules.known(register.serial)).declines_lost_wristbands
+        if obeys and key_id(register.log_key) not in lacking:
             delivery.confirmed.append(register.name)
         else:
             delivery.unconfirmed.append(register.name)

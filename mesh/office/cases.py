@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.office.manager import append_entries, open_manager
 from mesh.office.state import OfficeState
@@ -15,12 +15,13 @@ from mesh.payments.entries.rules import RULES_ACCOUNTS
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.numbers import parse_typed_amount
-from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.payments.service.cases import open_cases
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.night.releases import find_outdated, find_releases
+from mesh.payments.views.night.undelivered import is_in_service
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.answers import AnswerDraft, draft_answer
 from mesh.payments.views.wristbands.cases import BranchTap, CaseSource, DoubleSpendCase, select_wristband
@@ -105,7 +106,7 @@ async def record_decision(
             selection = select_dispute(source, name, keep, first, last)
             draft = draft_decision(source, selection.case, action, selection.kept, config, selection.disputed)
             charge = follow_decision(source, selection.case, draft, config)
-            planned = _plan_decision(source, device.views, config, selection.case, draft, charge)
+            planned = _plan_decision(source, device, config, selection.case, draft, charge)
         review(planned)
         await _sign(device, draft, charge)
         return planned
@@ -125,7 +126,7 @@ async def record_answer(
             decision = None
             if answer.decision is not None and question.case is not None:
                 charge = answer.charge if answer.charge and answer.charge.adjustments else None
-                decision = _plan_decision(source, device.views, config, question.case, answer.decision, charge)
+                decision = _plan_decision(source, device, config, question.case, answer.decision, charge)
             held_minor = held_back_minor(source.wristband_source().cards, card)
         planned = RecordedAnswer(card, answer, decision, held_minor, config.currency)
         review(planned)
@@ -135,7 +136,7 @@ async def record_answer(
 
 def _plan_decision(
     source: CaseSource,
-    views: DeviceViews,
+    manager: Device,
     config: VenueConfig,
     case: DoubleSpendCase,
     draft: DecisionDraft,
@@ -153,7 +154,7 @@ def _plan_decision(
     taps = () if draft.decision.action is CaseAction.WRITE_OFF else list_taps(source, card)
     posted = (tap for tap in taps if tap.transaction.is_posted)
     disputed = tuple(tap for tap in posted if tap.transaction.written in draft.decision.disputed)
-    outdated = _outdated_devices(views, min(config.rules, RULES_ACCOUNTS))
+    outdated = _outdated_devices(manager)
     return RecordedDecision(case, draft, config.currency, outdated, disputed, balances[card], charge, balances)
 
 
@@ -206,7 +207,7 @@ async def record_top_up_credit(venue: Path, number: str, amount: str, till: str,
                     "the earlier credit was larger, and the guest has already moved it to a new wristband"
                 )
             await device.append(Lane.CONTROL, Kind.TOP_UP_CREDIT, credit.encode())
-        outdated = _outdated_devices(device.views, RULES_ACCOUNTS)
+        outdated = _outdated_devices(device)
         return RecordedTopUpCredit(
             card, certificate.name, credit is not None, posted, after, balance_minor, config.currency, outdated
         )
@@ -242,13 +243,7 @@ def _find_former_till(venue: Path, views: DeviceViews, name: str) -> DeviceCerti
     return former[0]
 
 
-def _outdated_devices(views: DeviceViews, rules: int) -> tuple[str, ...]:
-    """Name the devices that are known to run an older version. A gateway without a ledger never reports one."""
-    trust = views.trust
-    started = (one for one in views.devices.all() if trust.logs_of(one.serial) and one.serial not in trust.revocations)
-    behind = views.rules.behind(started, rules)
-    return tuple(
-        device.name
-        for device in behind
-        if device.roles & SELLING or not rules_of(views.rules.known(device.serial)).is_initial
-    )
+def _outdated_devices(manager: Device) -> tuple[str, ...]:
+    views = manager.views
+    in_service = (device for device in views.devices.all() if is_in_service(views, device))
+    return tuple(device.name for device in find_outdated(find_releases(views, manager.certificate), in_service))

@@ -19,11 +19,9 @@ from mesh.errors import LocalError
 from mesh.office.chip_keys import derive_secrets, distribute_chip_keys, key_recipients
 from mesh.office.manager import append_edit, open_manager
 from mesh.office.state import OfficeState
-from mesh.office.venue import OlderDevices
 from mesh.payments.entries import wristband_record
 from mesh.payments.formats.chip_keys import ADMIN_KEY, LAST_GENERATION
-from mesh.payments.formats.rules_history import rules_of
-from mesh.payments.remedies import Retire, Revoke, advise, option
+from mesh.payments.remedies import Revoke, advise
 from mesh.payments.running.device import Device
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.document import VenueConfig
@@ -38,7 +36,6 @@ class KeysRefused(LocalError):
 
 class Readiness(Enum):
     READY = "ready"
-    NOT_UPGRADED = "not_upgraded"
     NOT_SENT = "not_sent"
     """The office has not sealed all its keys. If that lasts, its certificate's link key is unusable."""
     UNCONFIRMED = "unconfirmed"
@@ -94,8 +91,6 @@ def key_status(manager: Device, authority: Authority, also_revoked: Iterable[int
 
     def readiness(device: DeviceCertificate) -> Readiness:
         entitled = settings.entitlement(device.roles)
-        if not rules_of(views.rules.known(device.serial)).serves_keyed_wristbands:
-            return Readiness.NOT_UPGRADED
         if not sent_keys(views.chip_keys, settings, device.serial).issuperset(entitled):
             return Readiness.NOT_SENT
         asked = [wristband_record.key_id(device.log_key)]
@@ -133,13 +128,11 @@ def roll_out(venue: Path, advance: Callable[[], Awaitable[RolloutStep]], sync: C
 async def turn_on(venue: Path, *, keyed_only: bool | None = None, in_bulk: bool | None = None) -> RolloutStep:
     """Send the keys, and turn keyed wristbands on if all devices have confirmed them. None keeps a setting.
 
-    Raises `OlderDevices` if a reader or till has not reported its upgrade, and :class:`KeysRefused`.
+    Raises :class:`KeysRefused`.
     """
     async with _open_office(venue) as (manager, authority, config):
         authority.require_up_to_date()
         before = key_status(manager, authority)
-        if not before.settings.is_on or (keyed_only and not before.settings.keyed_only):
-            _require_upgraded(before)
         if in_bulk and not before.settings.in_bulk:
             _require_no_admin_key(manager, before.settings)
         key_ids = b"".join(map(key_id, derive_secrets(authority, config)))
@@ -195,17 +188,6 @@ def _why_not_rotated(status: KeyStatus) -> str:
         return f"a rotation would not help: a till has every key generation, and so has the revoked {names}"
     problem = f"no revoked device has key generation {status.settings.distributed}, so there is nothing to rotate"
     return advise(problem, ". If a reader was stolen, first ", Revoke())
-
-
-def _require_upgraded(status: KeyStatus) -> None:
-    if names := [holder.device.name for holder in status.holders if holder.readiness is Readiness.NOT_UPGRADED]:
-        raise OlderDevices(
-            f"these devices have not reported a version that supports keyed wristbands: {', '.join(names)}. "
-            "Nothing was changed. Update them, start them once, and ",
-            option("repeat this command", "try again"),
-            " on their network or after a courier has been there. For a device that is permanently gone, ",
-            Retire(),
-        )
 
 
 def _require_no_admin_key(manager: Device, settings: KeySettings) -> None:

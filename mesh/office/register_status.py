@@ -18,18 +18,12 @@ from mesh.payments.views.workplaces import bars_in_night
 @dataclass(frozen=True, slots=True)
 class RegisterStatus:
     device: DeviceCertificate
-    was_heard: bool
     own: OwnSettings | None
     """As its latest process stated them, if it did."""
     has_configuration: bool
     """True if it is confirmed to store the current venue configuration."""
     bar: str
     """The bar that its own log states; empty for none."""
-
-    @property
-    def is_outdated(self) -> bool:
-        """True for a release that stores the office's choices without following them."""
-        return self.was_heard and self.own is None
 
     @property
     def is_current(self) -> bool:
@@ -47,7 +41,7 @@ def read_register_status(views: DeviceViews, devices: Iterable[DeviceCertificate
         process = processes.get(register.serial)
         own = None if process is None else _stated_settings(views, process)
         bar = bars_in_night(views, register)[-1]
-        statuses.append(RegisterStatus(register, process is not None, own, key not in lacking, bar))
+        statuses.append(RegisterStatus(register, own, key not in lacking, bar))
     return statuses
 
 

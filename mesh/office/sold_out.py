@@ -78,15 +78,7 @@ def sold_out_warnings(views: DeviceViews, devices: Iterable[DeviceCertificate]) 
     if config is None or catalogue is None or not config.sold_out_switches:
         return []
     statuses = read_register_status(views, devices)
-    outdated = sorted(status.device.name for status in statuses if status.is_outdated)
-    waiting = sorted(status.device.name for status in statuses if not (status.is_outdated or status.is_current))
-    warnings = []
-    if waiting:
-        names = format_list(waiting, _NAMES_SHOWN_MAX)
-        warnings.append(f"The latest settings, which include the Sold out switches, are not yet confirmed by: {names}.")
-    if outdated and sold_out_products(catalogue, config):
-        warnings.append(
-            f"An older release keeps selling sold-out products at: {format_list(outdated, _NAMES_SHOWN_MAX)}. "
-            "Tell the staff there, or upgrade."
-        )
-    return warnings
+    if not (waiting := sorted(status.device.name for status in statuses if not status.is_current)):
+        return []
+    names = format_list(waiting, _NAMES_SHOWN_MAX)
+    return [f"The latest settings, which include the Sold out switches, are not yet confirmed by: {names}."]

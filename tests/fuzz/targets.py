@@ -93,6 +93,7 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.receipt_print import PrintBody, decode_print
 from mesh.payments.entries.reimbursement import ReimbursementBody, decode_reimbursement
 from mesh.payments.entries.reissue_override import ReissueOverride, decode_reissue_override
+from mesh.payments.entries.release import UNSTATED, Release, ReleaseReport, decode_release_report
 from mesh.payments.entries.rules import RULES_LATEST, decode_rules, encode_rules
 from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, decode_sale, open_amount_line
 from mesh.payments.entries.sighting import decode_sighting, encode_sighting
@@ -233,6 +234,13 @@ def _read_standings(data):
     for row in update.rows:
         decode_standing(row[8:])
     return encode([update.number, update.rows, *decode_array(data, bytes_max=len(data))[2:]])
+
+
+def _read_release_report(data):
+    """Further fields and leading zeros are ignored, so only what was understood must survive a round trip."""
+    report = decode_release_report(data)
+    assert decode_release_report(report.encode()) == report
+    return data
 
 
 def _read_kept_top_up(data):
@@ -561,6 +569,7 @@ PLAIN: Final = {
         (Delivery({("Bar A", 1): 24, ("Bar A", 300): 1, ("K\u00e4sebar", 1): -24}, 2).encode(),),
         bytes_max=512,
     ),
+    "release": Target(_read_release_report, (ReleaseReport(Release(0, 8), {bytes(4): UNSTATED}).encode(),)),
     "metered": Target(decode_metered, (METERED_BODY,), bytes_max=64),
     "allowance notice": Target(decode_allowance_notice, (NOTICE_BODY,), bytes_max=64),
     "rules": Target(lambda data: encode_rules(decode_rules(data)), (encode_rules(RULES_LATEST),), bytes_max=64),

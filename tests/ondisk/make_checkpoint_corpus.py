@@ -35,6 +35,7 @@ from mesh.payments.entries.metered import METERED_BODY
 from mesh.payments.entries.night_mark import FirstNight
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.reissue_override import ReissueOverride
+from mesh.payments.entries.release import UNSTATED, Release, ReleaseReport
 from mesh.payments.entries.sighting import encode_sighting
 from mesh.payments.entries.staff import Cashier, StaffList
 from mesh.payments.entries.supplement import Supplement
@@ -346,6 +347,13 @@ def metered_processes():
     return [as_history(VENUE, [LogWriter(TILL), bar])]
 
 
+def reported_releases():
+    bar = LogWriter(BARS[0], Lane.TELEMETRY)
+    bar.append(Kind.RELEASE, ReleaseReport(Release(0, 8), {bytes(4): UNSTATED}).encode())
+    bar.append(Kind.HEARTBEAT, Heartbeat(40, "forest").encode())
+    return [as_history(VENUE, [LogWriter(TILL), bar])]
+
+
 def expiries():
     scene = clone_case.ClonedWristband()
     for number, amount_minor in enumerate((-500, -200), 1):
@@ -384,6 +392,7 @@ SOURCES = (
     standings,
     kept_top_ups,
     metered_processes,
+    reported_releases,
 )
 
 if __name__ == "__main__":

@@ -147,7 +147,6 @@ class Night:
         config, devices = views.venue.document(), [host.certificate for host in hosts]
         warnings = " ".join(sold_out_warnings(views, devices))
         offers = [describe_offer(status, config) for status in read_register_status(views, devices)]
-        assert "older release" not in " ".join([warnings, *offers])
         assert not is_settled or not (warnings or any("Unknown" in offer for offer in offers)), (warnings, offers)
         for host, offer in zip(hosts, offers, strict=True):
             if not self.setups[host.bar].is_register:

@@ -13,7 +13,6 @@ from mesh.payments.entries.rules import RULES_LATEST, encode_rules
 from mesh.payments.entries.wristband_block import WristbandBlock
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.membership.rules_version import RulesView
-from mesh.payments.views.night.undelivered import find_undelivered
 from reader.tap.events import Balance
 from reader.wristbands.authorisation import DeclineReason
 from tests.simulators.people.money.scenes import after, play
@@ -133,7 +132,7 @@ def test_guest_page_shows_the_block():
         assert ledger.statement(first_card(festival)).is_blocked
 
 
-def test_older_register_neither_counts_as_informed_nor_attracts_couriers():
+def test_register_that_ignores_blocks_never_counts_as_informed():
     with after(BLOCKED) as festival:
         office = festival.venue.office
         informed, lacking, older = festival.devices
@@ -141,18 +140,11 @@ def test_older_register_neither_counts_as_informed_nor_attracts_couriers():
         for register in festival.devices:
             office.views.rules.fold(register.certificate, encode_rules(6 if register is older else RULES_LATEST))
         (update,) = office.views.urgent_updates.all()
-        zones = {
-            informed.certificate.serial: "gate",
-            lacking.certificate.serial: "lake",
-            older.certificate.serial: "lake",
-        }
         for register in (informed, older):
             confirmation = encode_confirmation({key_id(register.certificate.log_key): {update.id}})
             complete(office.append(Lane.TELEMETRY, Kind.CONFIRMATION, confirmation))
             delivery = find_delivery(office.views, first_card(festival))
-            assert delivery == BlockDelivery([informed.name], [lacking.name], [older.name])
-            (undelivered,) = find_undelivered(office.views, [update], zones)
-            assert (undelivered.bars, undelivered.zones) == ((lacking.certificate,), ("lake",))
+            assert delivery == BlockDelivery([informed.name], sorted([lacking.name, older.name]))
 
 
 @pytest.mark.parametrize("balance", ["place_register#3 give_allowance", "top_up buy"], ids=["allowance", "zero"])

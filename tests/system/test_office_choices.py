@@ -14,7 +14,6 @@ from tests.support.browser.axe import all_findings
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.inspected_screen import Gallery, InspectedScreen
 from tests.support.office import running_office
-from tests.support.paths import TREE
 from tests.support.processes.commands import CATALOGUE, TAPMESH
 from tests.support.processes.deployment import (
     HOST,
@@ -28,7 +27,6 @@ from tests.support.processes.deployment import (
 )
 from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import eventually, run, run_ok
-from tests.support.releases import PREVIOUS_RELEASE, unpack
 from tests.support.wording import Button, Headline
 
 __all__ = ["hold_panels"]
@@ -36,7 +34,6 @@ __all__ = ["hold_panels"]
 pytestmark = pytest.mark.full
 
 PRICES = "product;price;deposit\nLager;5;\nMulled wine;4;Mug\nWater;2;\nMug;3;\n"
-OLDER = "Cards and language unknown: it runs an older release"
 BY_HAND, NO_CARDS = "Cards on a hand-operated terminal", "No cards"
 
 
@@ -45,8 +42,8 @@ class Event:
         self.office, self.stack, self.readers = create_office(directory / "event"), stack, {}
         publish_list(self.office, CATALOGUE, PRICES)
 
-    def add(self, name, *options, tree=TREE):
-        self.readers[name] = reader = Reader(enrol(self.office, name, "reader", "till"), self.stack, tree)
+    def add(self, name, *options):
+        self.readers[name] = reader = Reader(enrol(self.office, name, "reader", "till"), self.stack)
         reader.start(*options)
         return reader
 
@@ -100,13 +97,11 @@ def takes_cards(reader):
     return is_taken
 
 
-def test_sold_out_stops_new_orders_only_and_names_the_registers_that_lack_it(event, tmp_path):
+def test_sold_out_stops_new_orders_only_and_names_the_registers_that_lack_it(event):
     new, off = event.add("New"), event.add("Off")
-    old = event.add("Old", tree=unpack(PREVIOUS_RELEASE, tmp_path / "released"))
-    event.wait_for_offers(New=NO_CARDS, Off=NO_CARDS, Old=OLDER)
+    event.wait_for_offers(New=NO_CARDS, Off=NO_CARDS)
     stop(off.program)
-    for reader in (new, old):
-        reader.request("float 50", "drawer")
+    new.request("float 50", "drawer")
     assert pay_cash(new, "order mulled") == 700
     new.request("order 2 mulled", "amber")
 
@@ -115,12 +110,9 @@ def test_sold_out_stops_new_orders_only_and_names_the_registers_that_lack_it(eve
     for order in ("order mulled", "order lager, 3 #2", "order @~600 1 #2", "same"):
         assert "Mulled wine is sold out" in str(new.request(order)), order
     assert [pay_cash(new, order) for order in ("order mug back", "back 1", "order lager")] == [-300, -700, 500]
-    assert pay_cash(old, "order mulled") == 700
     eventually(lambda: "not yet confirmed by: Off." in event.run("catalogue", "sold-out"))
-    assert "keeps selling sold-out products at: Old." in event.run("catalogue", "sold-out")
 
     with running_office(event.office, [Endpoint(HOST, port_of(new.program))]) as browser:
-        assert browser.wait_for("/lists", "Old Ignores Sold out").text.count("Ignores Sold out") == 1
 
         def count(bar):
             browser.wait_for("/sync", "Connected")
@@ -133,25 +125,24 @@ def test_sold_out_stops_new_orders_only_and_names_the_registers_that_lack_it(eve
     stop(new.program)
     new.start()
     assert "is sold out" in str(new.request("order mulled"))
-    assert "older release" not in event.run("catalogue", "sold-out", "2", "--undo")
+    event.run("catalogue", "sold-out", "2", "--undo")
     assert pay_cash(new, "order mulled") == 700
     assert "did you mean 'Lager'" in run(TAPMESH, "catalogue", "sold-out", "Lagr", *event.network).stderr
 
 
-def test_only_an_explicit_card_turns_cards_on_and_own_settings_win(event, tmp_path):
+def test_only_an_explicit_card_turns_cards_on_and_own_settings_win(event):
     plain = event.add("Plain")
     none, own = event.add("None", "--card-terminal=none", "--texts=en"), event.add("Own", "--card-terminal=by hand")
-    old = event.add("Old", tree=unpack(PREVIOUS_RELEASE, tmp_path / "released"))
-    readers = plain, none, own, old
-    event.run("venue", "bars", "set", "Main", "Plain", "None", "Own", "Old")
+    readers = plain, none, own
+    event.run("venue", "bars", "set", "Main", "Plain", "None", "Own")
     event.wait_for_offers(Plain=f"{NO_CARDS}. English.", Own=f"{BY_HAND} (its own setting)")
-    assert list(map(takes_cards, readers)) == [False, False, True, False]
+    assert list(map(takes_cards, readers)) == [False, False, True]
 
     event.choose_german()
     event.run("venue", "bars", "set", "Main", "--takes=card")
     own_settings = {"None": "No cards (its own setting). English (its own setting)."}
-    event.wait_for_offers(Plain=f"{BY_HAND}. German.", Old=OLDER, **own_settings)
-    assert list(map(takes_cards, readers)) == [True, False, True, False]
+    event.wait_for_offers(Plain=f"{BY_HAND}. German.", **own_settings)
+    assert list(map(takes_cards, readers)) == [True, False, True]
 
     # The guest has already paid at the terminal when the office turns cards off.
     plain.request("order lager", "amber")
@@ -162,11 +153,7 @@ def test_only_an_explicit_card_turns_cards_on_and_own_settings_win(event, tmp_pa
     plain.request("card", "amber")
     assert plain.request("charged", "paid")["amount_minor"] == -200
     assert not any(map(takes_cards, readers))
-
-    stop(own.program)
-    own.tree = old.tree
-    own.start()
-    event.wait_for_offers(Plain=f"{NO_CARDS}. German. Also cash", Own=OLDER)
+    event.wait_for_offers(Plain=f"{NO_CARDS}. German. Also cash")
 
 
 def test_a_form_turns_cards_on_only_if_card_is_chosen(event):

@@ -344,7 +344,7 @@ def block(number: str, venue: Path, *, undo: bool, **network: Any) -> None:
     """Block a lost wristband. Its owner keeps the balance.
 
     The wristband's page in the office shows which registers have the block, and the PIN that its owner needs for a
-    replacement. Registers with an older version ignore the block.
+    replacement.
     """
 
     def decide() -> bool:

@@ -36,7 +36,6 @@ from mesh.office.list_import import (
     import_staff,
 )
 from mesh.office.list_table import ListTable, price_table, staff_table
-from mesh.office.register_status import read_register_status
 from mesh.office.sold_out import describe_product, set_sold_out, sold_out_products, sold_out_warnings
 from mesh.office.spreadsheets.prices import COLUMNS
 from mesh.office.state import load_office
@@ -80,7 +79,6 @@ def lists(visit: Visit) -> Page:
         stock, menu = stock_levels(replica), partial(_menu, views.catalogue.known(), currency)
         versions = {"prices": _version(views.catalogue.current()), "staff": _version(staff)}
         status, sold_out_status = _list_status(views, devices, visit), sold_out_warnings(views, devices)
-        outdated = {register.device.name for register in read_register_status(views, devices) if register.is_outdated}
     prices = [
         product_row(product, first, currency, "sold at") for first in catalogues[:1] for product in first.products
     ]
@@ -90,7 +88,6 @@ def lists(visit: Visit) -> Page:
         search=search,
         versions=versions,
         list_status=status,
-        outdated=outdated,
         prices=[row for row in prices if matches(*row[1:])],
         has_prices=bool(prices),
         menu_for=partial(menu, versions["prices"]),

@@ -15,7 +15,7 @@ from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.labels import format_time, money_format, operation_label
 from mesh.payments.formatting.table import format_table
-from mesh.payments.remedies import Caution, ChangeLimits, ShowCase, advise, replace_at_till
+from mesh.payments.remedies import ChangeLimits, ShowCase, advise, replace_at_till
 from mesh.payments.views.wristbands.cases import DoubleSpendCase, branch_name
 from mesh.payments.views.wristbands.charges import ChargeDraft
 from mesh.payments.views.wristbands.number import wristband_number
@@ -336,7 +336,6 @@ def decision_advice(recorded: RecordedDecision) -> Iterator[str]:
     if recorded.charge is not None:
         yield from charge_lines(recorded.charge)
     yield _next_step(recorded.after, draft.decision.action, recorded.balances[1], money)
-    yield from _outdated_lines(recorded.outdated_devices)
 
 
 def top_up_credit_lines(recorded: RecordedTopUpCredit, *, is_informed: bool) -> Iterator[str]:
@@ -362,14 +361,6 @@ def top_up_credit_lines(recorded: RecordedTopUpCredit, *, is_informed: bool) -> 
         yield (
             f"If the wristband is lost, replaced or declined, 'reissue {number}' at a till moves that balance to a new "
             "one."
-        )
-    yield from _outdated_lines(recorded.outdated_devices)
-
-
-def _outdated_lines(devices: Sequence[str]) -> Iterator[str]:
-    if devices:
-        yield Caution(
-            f"WARNING: these devices may ignore this decision until their software is updated: {', '.join(devices)}"
         )
 
 

@@ -14,7 +14,6 @@ from mesh.payments.views.membership.chip_keys import KeySettings
 
 _READINESS: Final = {
     Readiness.READY: "ready",
-    Readiness.NOT_UPGRADED: "upgrade not reported: update and start it",
     Readiness.NOT_SENT: "keys not sent: publish; if this lasts, enrol it again",
     Readiness.UNCONFIRMED: "keys not confirmed",
 }

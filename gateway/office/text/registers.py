@@ -18,8 +18,6 @@ _OWN: Final = " (its own setting)"
 
 def describe_offer(status: RegisterStatus, config: VenueConfig) -> str:
     """Describe a register's card payments and language, or say why they are unknown."""
-    if status.is_outdated:
-        return "Cards and language unknown: it runs an older release, which follows only its own settings."
     if status.own is None:
         return "Unknown: it has not reported yet."
     if not status.own.is_register:

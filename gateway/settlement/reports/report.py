@@ -22,6 +22,7 @@ from mesh.payments.views.wristbands.caps import CapViolation
 from mesh.payments.views.wristbands.losses import REASON_TEXTS
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.risk import Risk, assess_event
+from mesh.version import SERIES
 
 LISTED_MAX: Final = 1000
 """The maximum length of a report's lists of wristbands, conflicts, untrusted logs and quarantined entries."""
@@ -211,10 +212,10 @@ def _anomalies_section(ledger: VenueLedger, from_entries: _FromEntries) -> dict[
 
 
 def status_report(ledger: VenueLedger, name: str) -> dict[str, object]:
-    """Return the service's name, epoch, newest supported rules version and counts."""
+    """Return the service's name, epoch, release, newest supported rules version and counts."""
     counts = ledger_counts(ledger.totals(scan=False))
     origin = {"epoch": ledger.epoch.hex(), "is_original": ledger.is_original}
-    return {"service": name, **origin, "rules": RULES_LATEST, **counts}
+    return {"service": name, **origin, "release": SERIES, "rules": RULES_LATEST, **counts}
 
 
 def ledger_counts(totals: LedgerTotals) -> dict[str, int]:

@@ -22,6 +22,7 @@ from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.faults import StoredHoldings
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import LiveStatus
+from mesh.payments.views.night.releases import NEEDS_UPDATE
 from mesh.payments.views.night.report import AdjustedTotals, NightFigures, NightReport, Severity
 from mesh.payments.views.night.report_json import report_fields
 from mesh.payments.views.night.scope import NoSuchNight
@@ -229,7 +230,9 @@ def _replay(
             )
         except NoSuchNight as error:
             raise BadArchive(f"it has no entries for night {manifest.night}") from error
-        report = replace(report, stops=())  # They depend on lists that an archive withholds.
+        # Stops depend on lists that an archive withholds, and updates on the release that reads it.
+        problems = tuple(problem for problem in report.problems if problem.code != NEEDS_UPDATE)
+        report = replace(report, stops=(), problems=problems)
         untrusted = tuple(sorted({holdings.geneses[log_id].certificate.name for log_id in holdings.untrusted_from}))
         yield holdings, CheckedArchive(signer, report, total, holdings.entries, len(manifest.withheld), untrusted)
 

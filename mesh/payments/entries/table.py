@@ -41,6 +41,7 @@ from mesh.payments.entries.reasons import describe_reason
 from mesh.payments.entries.receipt_print import PRINT
 from mesh.payments.entries.reimbursement import BORNE
 from mesh.payments.entries.reissue_override import REISSUE_OVERRIDE
+from mesh.payments.entries.release import RELEASE
 from mesh.payments.entries.rules import RULES
 from mesh.payments.entries.sale import SALE
 from mesh.payments.entries.settlement import ACK_BATCH, CHECK_ANSWER, CHECK_REQUEST, FISCAL_MARK, RECEIPT, SUCCESSION
@@ -78,7 +79,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, CARD_REFUND, REISSUE_OVERRIDE, PRINT),
     *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL, PAYOUT_CORRECTION),
     *(TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT, TICKET_ACK),
-    *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS, METERED),
+    *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS, METERED, RELEASE),
     *(BACKEND_PROGRESS, BACKEND_REQUEST),
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}

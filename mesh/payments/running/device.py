@@ -26,6 +26,7 @@ from mesh.payments.device.neighbours import Neighbours
 from mesh.payments.device.nonces import LogNonces
 from mesh.payments.device.proofs import SignedTap, find_signed_tap
 from mesh.payments.entries.fields import BODY, KIND, TIME_MS
+from mesh.payments.entries.release import Release
 from mesh.payments.running import notices
 from mesh.payments.running.alerts import Faults, quota_alerts, revocation_alerts
 from mesh.payments.running.history import OwnHistory, note_missing_store
@@ -126,6 +127,8 @@ class Device(Host):
         """Callback for each batch received from elsewhere; not called for batches loaded at startup."""
         self.upstreams: Callable[[], Awaitable[Sequence[UpstreamHealth]]] | None = None
         """Status hook, set by the forwarder: returns the health of each upstream."""
+        self.ledger_releases: dict[bytes, Release] = {}
+        """What each settlement service said at the last connection, by key id."""
         self.uplinks: list[Uplink] = []
         """This device's own connection to the ledger, unless it is on standby."""
         self.serves_phones = False

@@ -73,7 +73,7 @@ def _standing_ids(device: Device, updates: Sequence[UrgentUpdate]) -> set[int]:
 
 
 async def confirm_updates(device: Device, updates: Sequence[UrgentUpdate]) -> None:
-    """Append a CONFIRMATION entry if it says something new. Peers are included, because older releases write none.
+    """Append a CONFIRMATION entry if it says something new. It includes the peers that are in sync.
 
     It covers the urgent `updates` and the lists. A device confirms wristband keys and standings only for itself: a peer
     that stores their entries may be unable to read them.

@@ -380,13 +380,11 @@ def _open_bars(
         }
         for device, evidence in others[:STATUS_UNFINISHED_MAX]
     ]
-    older = views.rules.behind([bar.device for bar in bars if bar.heard_ms is not None], views.money_rules())
     return {
         "bars": len(others),
         "named": named,
         "unknown": len(find_unknown_registers(views, unknown)),
         "run_twice": [bar.device.name for bar in bars if bar.runs_twice],
-        "older": [device.name for device in older],
     }
 
 

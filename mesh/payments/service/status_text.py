@@ -190,14 +190,12 @@ def _missing(missing: StatusDocument, coming: StatusDocument) -> Iterator[str]:
 def _open_bars(bars: StatusDocument) -> Iterator[str]:
     for name in bars["run_twice"]:
         yield f"TWO MACHINES RUN AS {truncate(name, _NAME_CHARS)}: stop the copy; keep both directories"
-    for name in bars.get("older", ()):
-        yield f"OLDER VERSION ON {truncate(name, _NAME_CHARS)}: update it, as its accounting rules differ"
     unlinked = [bar for bar in bars["named"] if not bar["linked"]]
     if unlinked:
         yield "Bars not connected to this device (their latest sales may not be synced):"
     for bar in unlinked[:_BARS_SHOWN]:
         heard = "no contact yet" if bar["silent_s"] is None else f"last update {format_duration(bar['silent_s'])} ago"
-        state = {True: ": running", False: ": SILENT", None: ""}[bar.get("active")]  # Older programs do not report it.
+        state = ": running" if bar["active"] else ": SILENT"
         yield f"  {truncate(bar['device'], _NAME_CHARS)}, {heard}{state}"
     if len(unlinked) > _BARS_SHOWN:
         yield f"  and {len(unlinked) - _BARS_SHOWN:,} more"

@@ -41,11 +41,11 @@ class OwnSettings:
         return self.language or (config and config.register_language) or "en"
 
     def confirmation_id(self, telemetry_log_id: bytes) -> int:
-        """Return the id for one process. A restart, also into an older release, thus withdraws the statement."""
+        """Return the id for one process. A restart thus withdraws the statement."""
         fact = telemetry_log_id + (f"{self.terminal}/{self.language}".encode() if self.is_register else b"")
         return int.from_bytes(hashlib.sha256(b"tapmesh/own-settings/" + fact).digest()[:UPDATE_ID_BYTES])
 
 
 NO_REGISTER: Final = OwnSettings(is_register=False)
-"""What any other program states in a register's directory. Silence would pass for an older release."""
+"""What any other program states in a register's directory."""
 ALL_OWN_SETTINGS: Final = (*starmap(OwnSettings, product(Terminal, _LANGUAGES)), NO_REGISTER)

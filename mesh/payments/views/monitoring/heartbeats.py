@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
@@ -13,7 +13,10 @@ from mesh.errors import PeerError
 from mesh.limits import HEARTBEAT_CONTACTS_MAX
 from mesh.payments.entries.clocks import ClockOffset, decode_clocks
 from mesh.payments.entries.heartbeat import ContactType, Heartbeat, decode_heartbeat
+from mesh.payments.entries.release import UNSTATED, ReleaseReport, decode_release_report
 from mesh.replication.trust import TrustView
+
+_NO_REPORT: Final = ReleaseReport(UNSTATED, {})
 
 
 class ReportedContact(NamedTuple):
@@ -37,6 +40,7 @@ class LogHeartbeats:
     clocks: tuple[ClockOffset, ...] = ()
     """The readings that came with the newest."""
     is_metered: bool = False
+    releases: ReleaseReport = _NO_REPORT
 
     @property
     def device(self) -> DeviceCertificate:
@@ -67,6 +71,8 @@ class _Log:
     clocks: tuple[int, bytes] = (-1, b"")
     """The seq and body of the newest CLOCKS entry."""
     is_metered: bool = False
+    releases: tuple[int, bytes] = (-1, b"")
+    """The seq and body of the newest RELEASE entry."""
 
 
 class HeartbeatsView:
@@ -76,9 +82,13 @@ class HeartbeatsView:
         self._logs: Table[_Log] = tables.open(
             "heartbeats",
             decode=lambda data: _Log(
-                tuple(data[0]), {one: tuple(last) for one, last in data[1].items()}, tuple(data[2]), data[3]
+                tuple(data[0]),
+                {one: tuple(last) for one, last in data[1].items()},
+                tuple(data[2]),
+                data[3],
+                tuple(data[4]),
             ),
-            encode=lambda log: [log.newest, log.contacts, log.clocks, log.is_metered],
+            encode=lambda log: [log.newest, log.contacts, log.clocks, log.is_metered, log.releases],
             cached=True,
         )
         self._decoded: dict[bytes, LogHeartbeats] = {}
@@ -94,6 +104,10 @@ class HeartbeatsView:
             if kind == Kind.CLOCKS:
                 log = self._logs.edit(batch.log_id, _Log)
                 log.clocks = max(log.clocks, (seq, body))
+                self._decoded.pop(batch.log_id, None)
+            if kind == Kind.RELEASE:
+                log = self._logs.edit(batch.log_id, _Log)
+                log.releases = max(log.releases, (seq, body))
                 self._decoded.pop(batch.log_id, None)
             if kind == Kind.METERED:
                 self._logs.edit(batch.log_id, _Log).is_metered = True
@@ -143,4 +157,8 @@ def _decode(log_id: bytes, genesis: Genesis, log: _Log) -> LogHeartbeats:
     if log.clocks[0] >= seq - 1:
         with suppress(PeerError):
             clocks = decode_clocks(log.clocks[1])
-    return LogHeartbeats(log_id, genesis, time_ms, decode_heartbeat(body), tuple(contacts), clocks, log.is_metered)
+    releases = _NO_REPORT
+    with suppress(PeerError):
+        releases = decode_release_report(log.releases[1])
+    heartbeat = decode_heartbeat(body)
+    return LogHeartbeats(log_id, genesis, time_ms, heartbeat, tuple(contacts), clocks, log.is_metered, releases)

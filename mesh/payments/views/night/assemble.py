@@ -18,7 +18,6 @@ from mesh.payments.views.night.giveaways import giveaways_section
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.inferred import inferred_nights
 from mesh.payments.views.night.list_conflicts import list_conflict_problems
-from mesh.payments.views.night.losses import outdated_till_problems
 from mesh.payments.views.night.metered_site import find_unknown_registers
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.night.nights import current_night, find_nights
@@ -26,6 +25,7 @@ from mesh.payments.views.night.phase import NightTiming
 from mesh.payments.views.night.presence import presence_section
 from mesh.payments.views.night.presence_problems import STALE_CODES, presence_problems
 from mesh.payments.views.night.reissue_overrides import reissue_override_problems
+from mesh.payments.views.night.releases import release_problems
 from mesh.payments.views.night.remedies import Remedies
 from mesh.payments.views.night.report import (
     BY_COURIER,
@@ -132,7 +132,7 @@ class NightReporter:
             *card_refund_problems(holdings.views, wording),
             *reissue_override_problems(holdings, nights, number, wording),
             *backend_problems(self._backends.rows(()), wording, is_complete=is_complete),
-            *outdated_till_problems(holdings.views),
+            *release_problems(holdings, presence),
             *large_giveaways,
             *exceeded_cap_problems(holdings.views),
             *(() if lacks_other_sites else unsold_return_problems(holdings.views, number, wording, unsynced)),

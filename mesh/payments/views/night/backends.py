@@ -1,7 +1,7 @@
 """Compare the reported deliveries to each backend with the ledger's logs (docs/spec/backends.md)."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import reduce
 from operator import or_
@@ -13,7 +13,6 @@ from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.backend import TAG_BYTES, BackendProgress, Condition, Content, report_interval_s
 from mesh.payments.entries.bank_payout import PAYOUT_KINDS
 from mesh.payments.entries.fields import KIND, TIME_MS
-from mesh.payments.entries.health import FaultCode
 from mesh.payments.entries.manager_adjustment import ADJUSTMENT_KINDS
 from mesh.payments.views.monitoring.backends import ProgressReport
 from mesh.payments.views.night.backend_status import (
@@ -37,11 +36,6 @@ _SAME_LOSS_MS: Final = 3600_000
 _READ_ENTRIES: Final = 2000
 _READ_ENTRIES_PER_LOG_MIN: Final = 8
 """Unconfirmed entries beyond these limits are counted without being read."""
-_RELEASED_FAULTS: Final[Mapping[str, str]] = {
-    FaultCode.BACKEND_DOWN: "unavailable",
-    FaultCode.BACKEND_WARNING: "doubtful response",
-    FaultCode.DEAD_LETTERS: "refused",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +121,7 @@ class BackendsSection:
         self._presence = presence
         self._now_ms = now_ms
         rows = [self._measure(deliverers) for deliverers in find_deliverers(holdings, presence).values()]
-        self._rows = sorted([*rows, *self._find_unreported(rows)], key=lambda row: (row.name, row.id))
+        self._rows = sorted(rows, key=lambda row: (row.name, row.id))
 
     def rows(self, problems: Iterable[Problem]) -> tuple[BackendStatus, ...]:
         """Return the rows. If `problems` say that the observer may lack entries, it cannot vouch for a backend."""
@@ -236,20 +230,6 @@ class BackendsSection:
                 oldest = events[:1] or entries[-1:]
                 since_ms = oldest[0][TIME_MS] - self._presence.clock_offsets_ms[author.serial] if oldest else None
                 yield _Gap(log_id[:TAG_BYTES], author, len(events) + unread, since_ms)
-
-    def _find_unreported(self, rows: Sequence[BackendStatus]) -> Iterator[BackendStatus]:
-        """Yield the backends of devices with an earlier release, which report only faults."""
-        reporting = {name for row in rows for name in (*row.delivered_by, *row.stopped)}
-        failures: dict[str, dict[str, str]] = defaultdict(dict)
-        for device in self._presence.in_use:
-            health = self._holdings.views.health.of(device.serial)
-            if health is not None and device.name not in reporting:
-                for fault in health.faults:
-                    if fault.code in _RELEASED_FAULTS:
-                        failures[fault.detail][device.name] = _RELEASED_FAULTS[fault.code]
-        for name, by_device in failures.items():
-            failure = ", ".join(sorted(set(by_device.values())))
-            yield BackendStatus("", name, BackendState.UNKNOWN, tuple(sorted(by_device)), failure=failure)
 
 
 def _find_failures(device: Deliverer, content: int) -> Iterator[str]:

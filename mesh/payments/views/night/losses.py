@@ -4,7 +4,6 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from mesh.core.kinds import Role
 from mesh.messages import _
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import (
@@ -21,7 +20,6 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.remedies import SETTLE_LATER, at_office
 from mesh.payments.views.night.report import Case, Loss, Problem, Severity
 from mesh.payments.views.night.stale_adjustments import has_stale_correction
-from mesh.payments.views.night.undelivered import is_in_service
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.night.wristbands import AttributedLoss, TapReader
 from mesh.payments.views.register.voucher_number import group_digits
@@ -224,20 +222,6 @@ def _undecided_charge(assessment: ReplacedAccount, after_block_minor: int, wordi
     text = message.format(number=number, amount=wording.money(amount_minor), spent=wording.money(after_block_minor))
     remedy = advise(ShowCase(number).phrase("For details, run '{}'. ", ""), SETTLE_LATER)
     return Problem("undecided_charge", Severity.WARNING, number, text, remedy, amount_minor)
-
-
-def outdated_till_problems(views: DeviceViews) -> Iterator[Problem]:
-    """Nothing can stop a till on older rules from moving a balance that has been carried over, so warn the staff."""
-    if not rules_of(views.money_rules()).carries_over:
-        return
-    tills = (device for device in views.devices.all() if Role.TILL in device.roles and is_in_service(views, device))
-    for till in tills:
-        supported = rules_of(views.rules.known(till.serial))
-        if not supported.is_initial and not supported.carries_over:
-            text = f"{till.name} runs an older version, and pays twice if it replaces a wristband again."
-            yield Problem(
-                "outdated_till", Severity.WARNING, till.name, text, "Update it before it replaces wristbands."
-            )
 
 
 def _left_behind_minor(holdings: Holdings, card: bytes) -> int:

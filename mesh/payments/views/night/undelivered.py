@@ -16,9 +16,8 @@ from mesh.core.kinds import SELLING, Role
 from mesh.core.zone import plain_zone
 from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.wristband_record import key_id
-from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.monitoring.urgent_updates import UpdateType, UrgentUpdate
+from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.nights import current_night, find_nights
 
@@ -100,12 +99,6 @@ def find_undelivered(
     return _find_among(open_bars(views, night=night), views, updates, zones, holders) if updates else []
 
 
-def ignores_blocks(views: DeviceViews, device: DeviceCertificate) -> bool:
-    """Return True if a device has reported a release that accepts lost wristbands."""
-    supported = rules_of(views.rules.known(device.serial))
-    return not (supported.is_initial or supported.declines_lost_wristbands)
-
-
 def find_undelivered_lists(
     views: DeviceViews, zones: Mapping[int, str], holders: Collection[int], *, night: Night | None = None
 ) -> Iterator[UndeliveredUpdate]:
@@ -129,26 +122,20 @@ def _find_among(
     holders: Collection[int],
 ) -> list[UndeliveredUpdate]:
     asked = {key_id(bar.log_key): bar for bar in bars if bar.serial not in holders}
-    # An older bar never confirms a lost wristband's block, so couriers would be sent there for ever.
-    lost_ids = {update.id for update in updates if update.type is UpdateType.LOST}
-    upgraded = {bar.serial: bar for bar in bars if not ignores_blocks(views, bar)}
     lacking: defaultdict[int, list[DeviceCertificate]] = defaultdict(list)
     standing_ids = {update.id: update.standing_id for update in updates}
     for bar, update_ids in views.confirmations.unconfirmed(standing_ids.keys(), asked).items():
-        needed_ids = update_ids if asked[bar].serial in upgraded else update_ids - lost_ids
-        for update_id in needed_ids:
+        for update_id in update_ids:
             standing_id = standing_ids[update_id]
             if standing_id is None or not views.confirmations.has_confirmed(asked[bar], standing_id):
                 lacking[update_id].append(asked[bar])
 
     config, members = views.venue.document(), _count_by_zone(bars, zones)
-    upgraded_members = _count_by_zone(upgraded.values(), zones)
     unexplored = set(() if config is None else config.zones) - set(zones.values())
 
     def describe(update: UrgentUpdate) -> UndeliveredUpdate:
         groups = _count_by_zone(lacking[update.id], zones)
-        recipients = upgraded_members if update.id in lost_ids else members
-        names = {zone for zone, count in groups.items() if zone is not None and count == recipients[zone]}
+        names = {zone for zone, count in groups.items() if zone is not None and count == members[zone]}
         names |= unexplored if None in groups else set()
         return UndeliveredUpdate(update, tuple(lacking[update.id]), tuple(sorted(names)))
 

@@ -12,12 +12,11 @@ from mesh.office.key_rollout import KeysRefused, read_key_status, rotate, turn_o
 from mesh.office.manager import append_edit, open_manager
 from mesh.office.registry_recovery import recover_from_manager
 from mesh.office.revoke import revoke
-from mesh.office.venue import OlderDevices, build_bootstrap, edit_document
+from mesh.office.venue import build_bootstrap, edit_document
 from mesh.payments.doctor.checks import ExaminedDevice
 from mesh.payments.doctor.device import check_chip_keys
 from mesh.payments.formats.chip_keys import derive_secret
 from mesh.payments.running.device import open_device
-from mesh.payments.running.rules_version import announce_rules_version
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.shell.identity.authority import AuthorityRestored, open_authority
 from mesh.shell.identity.keys import load_identity
@@ -64,28 +63,19 @@ async def test_tills_get_a_readers_keys_if_the_office_personalises(tmp_path):
 
 
 @pytest.mark.full
-async def test_keys_turn_on_only_after_every_device_has_upgraded_and_confirmed_them(tmp_path):
-    office = await KeyedOffice(tmp_path / "event").create("old", "broken")
+async def test_keys_turn_on_only_after_every_device_has_confirmed_them(tmp_path):
+    office = await KeyedOffice(tmp_path / "event").create("remote", "broken")
     await office.enrol_upgraded("till", Role.TILL)
-    async with open_device(office.path("old")) as device:
-        await announce_rules_version(device, 3)
-    await office.carry("old", "till")
-    with pytest.RaisesGroup(pytest.RaisesExc(OlderDevices, match=": broken, old\\. "), allow_unwrapped=True):
-        await turn_on(office.directory)
-    assert not (await read_key_status(office.directory)).settings.names
-
+    await office.carry("remote", "till")
     await retire(office.directory, "broken")
-    async with open_device(office.path("old")) as device:
-        await announce_rules_version(device)
-    await office.carry("old")
     assert not (await turn_on(office.directory, keyed_only=True)).is_complete
     await office.carry("till", "broken")
     assert not (await turn_on(office.directory, keyed_only=True)).is_complete
-    assert await office.waiting() == {"old": "unconfirmed"}
+    assert await office.waiting() == {"remote": "unconfirmed"}
     assert not (await office.keys_of("till")).keys_new_wristbands
     assert await office.numbers_of("broken") == []
 
-    await office.carry("old")
+    await office.carry("remote")
     assert (await turn_on(office.directory, keyed_only=True)).is_complete
     await office.update("till")
     keys = await office.keys_of("till")

@@ -9,7 +9,7 @@ from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import settle_doubts
 from mesh.payments.entries.end import EndBody, UnfinishedTap
-from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_LATEST, encode_rules
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.wristband_record import RECORD_BYTES
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night import assemble
@@ -305,8 +305,7 @@ def test_an_older_tills_second_reissue_is_named_and_held(event):
     text = event.command("payouts", "run")
     assert "older till moved money here" in text and "SEPA transfers" not in text
     with open_holdings(event.home / "manager") as holdings:
-        holdings.views.rules.fold(event.till.log.device.certificate, encode_rules(RULES_ADJUSTMENTS))
-        assert {"reissued_again", "outdated_till"} <= {one.code for one in assemble.night_report(holdings, 0).problems}
+        assert "reissued_again" in {one.code for one in assemble.night_report(holdings, 0).problems}
 
 
 def test_a_refused_correction_names_the_replacement(event):

@@ -141,7 +141,7 @@ def test_resolve_signs_once_and_explains_refusals(scene, tmp_path, monkeypatch):
     assert f"'reissue {number}' moves its EUR 40.00" in text and "tapmesh venue publish" in text
     again = json.loads(resolve("credit", "--keep", "Bar A", "--json"))
     assert (again["is_new"], again["credited_minor"], again["reached"]) == (False, 3000, [])
-    assert again["outdated_devices"] == ["Bar A", "Bar B", "Till"]
+    assert again["outdated_devices"] == [], "none has a heartbeat"
     assert "credited" in run("list", office)
 
     old = office_with(ClonedWristband(rules=RULES_CORROBORATION), tmp_path / "old")

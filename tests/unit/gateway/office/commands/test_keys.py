@@ -7,7 +7,6 @@ import pytest
 from tests.support.devices.replicas import OFFLINE
 from tests.support.night.closing import tapmesh
 from tests.support.processes.programs import unwrap
-from tests.support.wording import Effect
 
 
 @pytest.fixture
@@ -22,11 +21,11 @@ def office(tmp_path, monkeypatch):
 
 def test_keys_are_off_by_default_and_wait_for_a_device_that_never_ran(office):
     office("venue enrol Bar --role reader --device bar")
-    assert f"Bar. {Effect.NOTHING_CHANGED}" in office("venue keys on", *OFFLINE, code=2)
-    shown = office("venue keys show")
-    assert shown.startswith("Keyed wristbands off Device")
-    assert "Bar unknown upgrade not reported" in shown
+    assert office("venue keys show").startswith("Keyed wristbands off Device")
     assert "no key to rotate" in office("venue keys rotate", *OFFLINE, code=2)
+    assert "waiting for 1 of 1 device" in office("venue keys on", *OFFLINE)
+    shown = office("venue keys show")
+    assert shown.startswith("Keyed wristbands off") and "Bar unknown keys not confirmed" in shown
 
 
 def test_revoke_leads_to_a_rotation_that_names_who_is_missing(office):

@@ -11,6 +11,7 @@ from mesh.limits import UPSTREAM_IDLE_S
 from mesh.payments.device.heartbeat_schedule import INTERVAL_S_MIN
 from mesh.payments.entries.end import EndBody
 from mesh.payments.entries.heartbeat import ContactType, PeerLink, UplinkState
+from mesh.payments.entries.release import THIS_RELEASE, UNSTATED
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest
@@ -185,5 +186,18 @@ def test_heartbeats_do_not_repeat_the_notice_that_a_peer_is_in_sync(tmp_path):
                 device._apply_effect(InSync(1))
                 counts.append(notices.statistics().current_buffer_used)
             assert counts == [2, 2, 3]
+
+    run_virtually(scenario)
+
+
+def test_release_is_stated_with_the_first_heartbeat_and_again_when_the_ledgers_changes(tmp_path):
+    async def scenario():
+        async with beating(BAR.write_directory(tmp_path / "bar")) as device:
+            await trio.sleep(1)
+            assert [log.releases for log in device.views.heartbeats.logs()] == [(THIS_RELEASE, {})]
+            for release in (UNSTATED, THIS_RELEASE):
+                device.ledger_releases[bytes(4)] = release
+                await trio.sleep(6)
+                assert [log.releases.ledgers for log in device.views.heartbeats.logs()] == [{bytes(4): release}]
 
     run_virtually(scenario)
