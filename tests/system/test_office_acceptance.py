@@ -10,6 +10,7 @@ from gateway.office.progress import Progress
 from gateway.office.replica import StillLoading
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.heartbeat import Heartbeat
+from mesh.payments.entries.release import encode_release_report
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.runtime import unix_ms
 from tests.support.browser.accessibility import inspect_page, prepare_tab
@@ -44,6 +45,7 @@ def event(tmp_path, stack):
     tapmesh("venue", "edit", "--venue", event.office, "--add-zone", "forest")
     telemetry = event.open(event.bar.device, Lane.TELEMETRY)
     telemetry.time_ms = unix_ms() - 3_600_000
+    telemetry.append(Kind.RELEASE, encode_release_report({}))
     telemetry.append(Kind.HEARTBEAT, Heartbeat(60, "forest").encode())
     store_logs(event.office / "manager", telemetry)
     return event

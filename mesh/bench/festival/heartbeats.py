@@ -11,6 +11,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.quota import Usage, quota_of
 from mesh.payments.device.heartbeat_schedule import HeartbeatSchedule
 from mesh.payments.entries.heartbeat import Heartbeat, PeerLink, UplinkState
+from mesh.payments.entries.release import encode_release_report
 
 _PEERS: Final = 5
 
@@ -22,6 +23,7 @@ class Heartbeats:
         self._journal, self._devices, self._lost = journal, devices, lost
         self._schedules = [HeartbeatSchedule(_no_usage(device), journal.time_ms / 1000) for device in devices]
         self._due = sorted((schedule.due_s, index) for index, schedule in enumerate(self._schedules))
+        self._started = set[int]()
 
     def write_due(self) -> None:
         now_s = self._journal.time_ms / 1000
@@ -39,7 +41,9 @@ class Heartbeats:
             links=tuple(PeerLink(peer.key_id, 0) for peer in others[:_PEERS] if peer not in self._lost),
             uplink=UplinkState(None, 0) if Role.GATEWAY in device.certificate.roles else None,
         )
-        self._journal.commit(device, Lane.TELEMETRY, (Kind.HEARTBEAT, heartbeat.encode()))
+        release = [] if index in self._started else [(Kind.RELEASE, encode_release_report({}))]
+        self._started.add(index)
+        self._journal.commit(device, Lane.TELEMETRY, *release, (Kind.HEARTBEAT, heartbeat.encode()))
 
 
 def _no_usage(device: Author) -> Usage:

@@ -51,6 +51,11 @@ UNSTATED: Final = Release(0, 7)
 """Stands for this release and all earlier ones, whose programs state none."""
 
 
+def encode_release_report(ledgers: Mapping[bytes, Release]) -> bytes:
+    """Return the body with which a process of this release reports."""
+    return ReleaseReport(THIS_RELEASE, ledgers).encode()
+
+
 def decode_release_report(body: bytes) -> ReleaseReport:
     """Decode and validate a RELEASE body, or raise `PeerError`."""
     match decode_array(body, bytes_max=HEARTBEAT_BYTES_MAX):

@@ -16,7 +16,7 @@ from mesh.payments.entries.fields import UINT32_MAX
 from mesh.payments.entries.health import Fault, FaultCode
 from mesh.payments.entries.heartbeat import RELAY_MARKER, ContactType, Heartbeat, PeerLink, UplinkState
 from mesh.payments.entries.metered import METERED_BODY
-from mesh.payments.entries.release import THIS_RELEASE, ReleaseReport
+from mesh.payments.entries.release import Release, encode_release_report
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.device import Device
 from mesh.payments.views.config.own_settings import OwnSettings
@@ -39,7 +39,7 @@ class HeartbeatWriter:
         self._schedule = HeartbeatSchedule(device.usage(Lane.TELEMETRY), trio.current_time(), is_metered=is_metered)
         self._previous: Heartbeat | None = None
         self._previous_clocks: tuple[ClockOffset, ...] = ()
-        self._previous_releases: ReleaseReport | None = None
+        self._previous_ledgers: dict[bytes, Release] = {}
         self._down_since_s: float | None = None
         self._slow_writes = 0
         if not device.certificate.roles & SELLING:
@@ -77,7 +77,7 @@ class HeartbeatWriter:
             or previous.zone != device.node.zone
             or 1000 * abs(previous.skew_s - self._skew_s()) > 2 * CLOCK_NOISE_MS
             or has_moved(self._previous_clocks, self._clocks())
-            or self._previous_releases != self._releases()
+            or self._previous_ledgers != device.ledger_releases
         )
 
     def _has_uplink(self, now_s: float) -> bool:
@@ -92,9 +92,6 @@ class HeartbeatWriter:
 
     def _clocks(self) -> tuple[ClockOffset, ...]:
         return self._device.neighbours.clocks.offsets(self._device.surroundings.unix_ms(), trio.current_time())
-
-    def _releases(self) -> ReleaseReport:
-        return ReleaseReport(THIS_RELEASE, dict(self._device.ledger_releases))
 
     def _skew_s(self) -> int:
         return self._device.neighbours.skew_s(self._device.surroundings.unix_ms(), trio.current_time())
@@ -144,16 +141,16 @@ class HeartbeatWriter:
         return UplinkState(down_s, max(uplink.remaining() for uplink in self._device.uplinks))
 
     async def _write(self, heartbeat: Heartbeat) -> None:
-        clocks, releases, started_s = self._clocks(), self._releases(), trio.current_time()
+        clocks, ledgers, started_s = self._clocks(), dict(self._device.ledger_releases), trio.current_time()
         entries = [(Kind.CLOCKS, encode_clocks(clocks))] if has_moved((), clocks) else []
         if self._is_metered and self._previous is None:
             entries.insert(0, (Kind.METERED, METERED_BODY))
         # In the same commit, because a heartbeat without it shows an earlier release.
-        if releases != self._previous_releases:
-            entries.insert(0, (Kind.RELEASE, releases.encode()))
+        if self._previous is None or ledgers != self._previous_ledgers:
+            entries.insert(0, (Kind.RELEASE, encode_release_report(ledgers)))
         stated = self._own_settings if self._previous is None else None
         if await append_telemetry(self._device, *entries, (Kind.HEARTBEAT, heartbeat.encode()), stating=stated):
-            self._previous, self._previous_clocks, self._previous_releases = heartbeat, clocks, releases
+            self._previous, self._previous_clocks, self._previous_ledgers = heartbeat, clocks, ledgers
             self._slow_writes = self._slow_writes + 1 if trio.current_time() - started_s > SLOW_WRITE_S else 0
 
 

@@ -14,6 +14,7 @@ from mesh.payments.device.connection import Connection
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.releases import NEEDS_UPDATE
 from mesh.payments.views.night.report import DeviceState, NightReport
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.holdings import ProcessHoldings
@@ -126,6 +127,8 @@ class ClaimsProbe:
             elif register.state is DeviceState.UNKNOWN and world.devices[register.name].zone == bar.zone:
                 yield f"{bar.name} did not judge {register.name}, which is at its own site"
         for problem in report.problems:
+            if problem.code == NEEDS_UPDATE:
+                yield f"{bar.name} asked to update {problem.subject}, although all devices run one release"
             if problem.code in _ABSENCES and problem.subject.partition(" and ")[0] in elsewhere:
                 yield f"{bar.name} reported {problem.code} of {problem.subject}, whose entries it does not download"
 

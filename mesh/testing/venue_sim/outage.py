@@ -10,6 +10,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.payments.device.heartbeat_schedule import HeartbeatSchedule
 from mesh.payments.entries.heartbeat import Heartbeat, PeerLink, UplinkState
 from mesh.payments.entries.metered import METERED_BODY
+from mesh.payments.entries.release import encode_release_report
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.site import REVIEW_S
 from mesh.testing.scenario import OutageConfig
@@ -96,8 +97,10 @@ class _Reporter:
         has_reconnected = uplink != self._uplink and any(own.reached for own in process.uplinks)
         self._schedule.set_changed(has_changed, now_s, has_reconnected=has_reconnected)
         if now_s >= self._schedule.due_s:
-            if process.is_metered and not self._has_written:
-                process.append(Lane.TELEMETRY, Kind.METERED, METERED_BODY)
+            if not self._has_written:
+                process.append(Lane.TELEMETRY, Kind.RELEASE, encode_release_report({}))
+                if process.is_metered:
+                    process.append(Lane.TELEMETRY, Kind.METERED, METERED_BODY)
             self._has_written, self._linked, self._uplink = True, linked, uplink
             links = tuple(PeerLink(peer, 0) for peer in sorted(linked))
             next_s = self._schedule.advance(self._devices, now_s)

@@ -15,6 +15,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.heartbeat import RELAY_MARKER, Heartbeat, UplinkState
+from mesh.payments.entries.release import encode_release_report
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.store import REPLICA_FILE
@@ -90,6 +91,7 @@ class ZonedEvent(TraderEvent):
 
     def report_in(self, device, minutes_ago, next_s=10, **facts):
         log = self.open(device, Lane.TELEMETRY, [log for log in self.logs if log.device is device])
+        log.append(Kind.RELEASE, encode_release_report({}))
         log.time_ms = NOW_MS - minutes_ago * MINUTE_MS - 2000
         self.heartbeats[device.certificate.name] = log
         zone = ZONES.get(device.certificate.name, "Main stage")

@@ -24,7 +24,7 @@ NFC_PORT: Final = 17_700
 """A port on each namespace's own loopback interface."""
 
 POLL_S: Final = 1.0
-LATE_KINDS: Final = {Kind.CLOSE, Kind.END, Kind.LATENCY, Kind.HEARTBEAT, Kind.CONFIRMATION}
+LATE_KINDS: Final = {Kind.CLOSE, Kind.END, Kind.LATENCY, Kind.HEARTBEAT, Kind.RELEASE, Kind.CONFIRMATION}
 
 
 @dataclass

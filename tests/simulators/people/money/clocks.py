@@ -11,6 +11,7 @@ from mesh.office.closing.open_items import Risk
 from mesh.payments.entries.clocks import ClockOffset, encode_clocks
 from mesh.payments.entries.courier_pickup import PHONE_ID_BYTES
 from mesh.payments.entries.heartbeat import Heartbeat
+from mesh.payments.entries.release import encode_release_report
 from mesh.payments.views.night.misdated_spending import find_misdated_spending
 from tests.simulators.people.money import devices
 from tests.simulators.people.money.festival import STEP_S, Assertion, Festival, action
@@ -35,7 +36,11 @@ def report_clock(station: Station, offset_s: int, party: bytes = bytes(PHONE_ID_
 def report_clocks(station: Station, offsets_s: Mapping[bytes, int]) -> None:
     offsets = [ClockOffset(party, offset_s, 0) for party, offset_s in offsets_s.items()]
     readings = [(Kind.CLOCKS, encode_clocks(offsets))] if any(offsets_s.values()) else []
-    entries = [*readings, (Kind.HEARTBEAT, Heartbeat(_REPORT_INTERVAL_S, "main").encode())]
+    entries = [
+        (Kind.RELEASE, encode_release_report({})),
+        *readings,
+        (Kind.HEARTBEAT, Heartbeat(_REPORT_INTERVAL_S, "main").encode()),
+    ]
     station.process.append_all([EntryDraft(Lane.TELEMETRY, kind, body) for kind, body in entries])
 
 

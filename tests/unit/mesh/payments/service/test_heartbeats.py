@@ -193,11 +193,11 @@ def test_heartbeats_do_not_repeat_the_notice_that_a_peer_is_in_sync(tmp_path):
 def test_release_is_stated_with_the_first_heartbeat_and_again_when_the_ledgers_changes(tmp_path):
     async def scenario():
         async with beating(BAR.write_directory(tmp_path / "bar")) as device:
-            await trio.sleep(1)
+            await trio.sleep(60)
             assert [log.releases for log in device.views.heartbeats.logs()] == [(THIS_RELEASE, {})]
             for release in (UNSTATED, THIS_RELEASE):
                 device.ledger_releases[bytes(4)] = release
-                await trio.sleep(6)
+                await trio.sleep(60)
                 assert [log.releases.ledgers for log in device.views.heartbeats.logs()] == [{bytes(4): release}]
 
     run_virtually(scenario)

@@ -352,17 +352,17 @@ def test_unfinished_taps_are_reported_with_advice():
 
 def test_unclosed_bars_are_listed_with_their_last_contact():
     ages = (None, 3725, 61, 60, 59, 58)
-    named = [{"device": f"Bar {at}", "linked": False, "silent_s": age} for at, age in enumerate(ages)]
+    named = [{"device": f"Bar {at}", "linked": False, "active": False, "silent_s": age} for at, age in enumerate(ages)]
     named.append({"device": "Bar next door", "linked": True, "silent_s": 1})
     lines = format_status({**NIGHT, "open": {"bars": 7, "named": named, "run_twice": ["Bar 5"]}})
     at = lines.index("TWO MACHINES RUN AS Bar 5: stop the copy; keep both directories")
     assert lines[at + 1 : at + 8] == [
         "Bars not connected to this device (their latest sales may not be synced):",
-        "  Bar 0, no contact yet",
-        "  Bar 1, last update 1 h 2 min ago",
-        "  Bar 2, last update 1 min ago",
-        "  Bar 3, last update 1 min ago",
-        "  Bar 4, last update 59 s ago",
+        "  Bar 0, no contact yet: SILENT",
+        "  Bar 1, last update 1 h 2 min ago: SILENT",
+        "  Bar 2, last update 1 min ago: SILENT",
+        "  Bar 3, last update 1 min ago: SILENT",
+        "  Bar 4, last update 59 s ago: SILENT",
         "  and 1 more",
     ]
 

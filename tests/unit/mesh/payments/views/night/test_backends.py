@@ -13,7 +13,6 @@ from mesh.payments.entries.backend import (
     Content,
     RejectedEvent,
 )
-from mesh.payments.entries.health import Fault, Health
 from mesh.payments.views.monitoring import backends
 from mesh.payments.views.night.backend_problems import backend_problems
 from mesh.payments.views.night.backends import BackendsSection
@@ -176,9 +175,7 @@ def test_only_a_manager_removes_a_row_and_a_later_report_restores_it(event):
     assert event.verdict(GATE) == ("up_to_date", 0)
 
 
-def test_progress_is_unknown_for_an_older_gateway_and_to_a_metered_observer(event):
-    event.write(GATE, 0, Kind.HEALTH, Health(1, "", (Fault("backend_down", 0, "shop.example"),)).encode())
-    assert event.verdict(GATE) == ("unknown", 0)
+def test_progress_is_unknown_to_a_metered_observer(event):
     event.deliver(GATE, A, B)
     metered = Problem("observer_metered", Severity.WARNING, "office", "", "")
     assert [row.state for row in event.load().backends(GATE).rows([metered])] == ["unknown"]

@@ -13,6 +13,7 @@ from mesh.payments.entries.backend import BackendProgress, Content
 from mesh.payments.entries.health import Fault, Health
 from mesh.payments.entries.heartbeat import RELAY_MARKER, Heartbeat, PeerLink, UplinkState
 from mesh.payments.entries.metered import METERED_BODY
+from mesh.payments.entries.release import encode_release_report
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formatting.night import night_lines
 from mesh.payments.running.device import open_device
@@ -66,6 +67,7 @@ class Sites(Event):
     def run(self, device, *peers, age_s=0, is_metered=True, zone=None, **facts):
         """Start a process, whose newest heartbeat has the given age."""
         log = self.open(device, Lane.TELEMETRY, [log for log in self.logs if log.device is device])
+        log.append(Kind.RELEASE, encode_release_report({}))
         log.time_ms = NOW_MS - 1000 * (age_s + 2)
         if is_metered:
             log.append(Kind.METERED, METERED_BODY)

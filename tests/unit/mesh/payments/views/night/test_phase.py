@@ -7,6 +7,7 @@ from mesh.core.revocation import parse_revocation
 from mesh.dashboard.page import render_page
 from mesh.payments.entries.heartbeat import Heartbeat, UplinkState
 from mesh.payments.entries.night_mark import NightEvent, SignOffType
+from mesh.payments.entries.release import encode_release_report
 from mesh.payments.remedies import EndEvent, WriteOff, WriteOffPermanently, remedies_in
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.payments.views.night.assemble import night_report
@@ -27,9 +28,9 @@ class Festival(Event):
         edit = ConfigEdit(courier_zones=(("forest", 45),), device_zones=zones)
         self.office.append(Kind.VENUE_CHANGE, make_change([self.initial_change], self.office.log_id, edit))
         self.bars, self.gate = [Bar(self, name) for name in names[:enrolled]], self.venue.device("gate", Role.GATEWAY)
-        self.open(self.gate, Lane.TELEMETRY, []).append(
-            Kind.HEARTBEAT, Heartbeat(10, "main", uplink=UplinkState(None, 0)).encode()
-        )
+        telemetry = self.open(self.gate, Lane.TELEMETRY, [])
+        telemetry.append(Kind.RELEASE, encode_release_report({}))
+        telemetry.append(Kind.HEARTBEAT, Heartbeat(10, "main", uplink=UplinkState(None, 0)).encode())
 
     def wait(self, minutes):
         self.clock_ms += 60_000 * minutes

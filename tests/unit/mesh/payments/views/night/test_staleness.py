@@ -6,6 +6,7 @@ from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.heartbeat import Heartbeat, UplinkState
 from mesh.payments.entries.night_mark import NightEvent, NightMark, SignOffType
+from mesh.payments.entries.release import encode_release_report
 from mesh.payments.service.night import open_holdings, read_night
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.payments.views.night.assemble import night_report
@@ -137,7 +138,9 @@ def test_report_has_no_problem_until_the_courier_is_overdue(tmp_path):
     first, edit = decode_entry(event.office.entries[1]).body, ConfigEdit(courier_zones=(("main", 30),))
     event.office.append(Kind.VENUE_CHANGE, make_change([first], event.office.log_id, edit))
     for log in (event.till, event.bar):
-        event.open(log.device, Lane.TELEMETRY).append(Kind.HEARTBEAT, Heartbeat(10, "main").encode())
+        telemetry = event.open(log.device, Lane.TELEMETRY)
+        telemetry.append(Kind.RELEASE, encode_release_report({}))
+        telemetry.append(Kind.HEARTBEAT, Heartbeat(10, "main").encode())
     with open_holdings(event.replica()) as holdings:
         heard_ms = max(holdings.last_ms.values())
         in_time, overdue = (night_report(holdings, heard_ms + 60_000 * late, status(event.gate)) for late in (20, 40))
