@@ -34,7 +34,7 @@ def test_index_lists_every_page_once():
 def test_only_the_upgrade_page_has_history():
     history = re.compile(r"(?i)(earlier|older|previous)\s+(release|version)|\b(13490da|68aeeda|73e99c44|f832ccff)")
     pages = {page.name for page in USER_PAGES if history.search(page.read_text("utf-8"))}
-    assert pages == {"upgrade.md", "python-api.md"}
+    assert pages == {"upgrade.md"}
 
 
 def test_changelog_and_upgrade_page_name_the_same_releases():
