@@ -17,7 +17,8 @@ from gateway.fiscal.formats import JsonObject
 from gateway.fiscal.settings import Settings
 from gateway.fiscal_schema import first_violation
 from mesh.core.device_name import check_device_name, plain_name
-from mesh.core.text import decode_text, suggest_name
+from mesh.core.encoding import decode_text
+from mesh.core.text import suggest_name
 from mesh.errors import LocalError
 from mesh.payments.formats.siret import parse_siren, parse_siret
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import trio
 
-from mesh.core.text import LineDecoder
+from mesh.core.encoding import LineDecoder
 from mesh.shell.system.lock import is_locked
 from mesh.shell.system.process import shielded_from_ctrl_c
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from mesh.core.text import LineDecoder
+from mesh.core.encoding import LineDecoder
 from mesh.errors import LocalError
 from mesh.limits import COMMAND_BYTES_MAX
 from mesh.payments.entries.payment_methods import PaymentMethod

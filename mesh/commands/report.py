@@ -8,13 +8,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 import click
+from rich.cells import cell_len
 
 from mesh.commands.inspection import print_json, raise_if_damaged
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.report_source import ReportRequest, open_source, source_options
 from mesh.core.kinds import Role
-from mesh.core.text import display_width
 from mesh.errors import LocalError, PeerError
 from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.payments.formats.csv_export import encode_csv
@@ -190,7 +190,7 @@ def _report_sections(
     period = "" if scope.night is None else f", {scope.title}"
     for journal in journals:
         title = f"{labels[journal.register.serial]}{period}, amounts in {logs.currency.code}"
-        yield [title, "=" * display_width(title), *journal.caveats()]
+        yield [title, "=" * cell_len(title), *journal.caveats()]
         yield from _register_sections(journal, logs, drawers, scope, number)
 
 

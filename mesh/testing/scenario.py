@@ -32,7 +32,8 @@ from pathlib import Path
 from types import UnionType
 from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 
-from mesh.core.text import decode_text, suggest_name
+from mesh.core.encoding import decode_text
+from mesh.core.text import suggest_name
 from mesh.errors import LocalError
 from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
 from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST

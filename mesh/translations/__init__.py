@@ -11,7 +11,7 @@ from importlib.resources import files
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from mesh.core.text import decode_text
+from mesh.core.encoding import decode_text
 from mesh.errors import LocalError
 from mesh.messages import _
 from mesh.shell.system.files import read_file

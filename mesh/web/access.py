@@ -8,7 +8,7 @@ from hmac import compare_digest
 from pathlib import Path
 from typing import Final
 
-from mesh.core.text import decode_text
+from mesh.core.encoding import decode_text
 from mesh.errors import LocalError
 from mesh.shell.system.files import read_private_file, write_new_file
 

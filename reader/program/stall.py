@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.device_name import check_device_name, same_device_name
+from mesh.core.encoding import decode_text
 from mesh.core.enrolment import encode_bootstrap_bundle, parse_bootstrap_bundle
 from mesh.core.kinds import Role
-from mesh.core.text import decode_text
 from mesh.errors import LocalError, StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, SETTINGS_BYTES_MAX
 from mesh.office.lists import record_prices

@@ -7,7 +7,6 @@ import unicodedata
 from collections.abc import Iterable
 from typing import Final
 
-from mesh.core.text import display_width
 from reader.register.receipt import CustomerReceipt, ReceiptRow
 
 PAPER_COLUMNS: Final = 32
@@ -19,6 +18,8 @@ _REPLACEMENTS: Final = str.maketrans(
     dict(zip("œŒẞłŁđĐı‘’‚“”„‐–—•", "oe OE SS l L d D i ' ' ' \" \" \" - - - *".split(), strict=True))
 )
 """Characters that Unicode normalisation does not decompose."""
+_ZERO_WIDTH: Final = frozenset({"Mn", "Me", "Cf"})
+"""The Unicode categories of accents and joiners. A control character is not dropped, but shown as "?"."""
 
 _INITIALISE: Final = b"\x1b@"
 _SINGLE_BYTE_MODE: Final = b"\x1c."
@@ -72,7 +73,7 @@ def _letter(character: str) -> str:
         return character
     parts = unicodedata.normalize("NFKD", character.translate(_REPLACEMENTS))
     # Drop zero-width accents and joiners, and keep the base letter.
-    letters = [part for part in parts if display_width(part)]
+    letters = [part for part in parts if unicodedata.category(part) not in _ZERO_WIDTH]
     return "".join(letters) if all(map(_is_printable, letters)) else "?"
 
 

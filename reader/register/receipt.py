@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
-from mesh.core.text import display_width
+from rich.cells import cell_len
+
 from mesh.messages import Number, _
 from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody
 from mesh.payments.formats.currency import Currency
@@ -271,15 +272,15 @@ def wrap_row(text: str, amount: str, width: int) -> list[str]:
     rows = [""]
     for word in text.split():
         joined = f"{rows[-1]} {word}" if rows[-1] else word
-        if display_width(joined) <= room:
+        if cell_len(joined) <= room:
             rows[-1] = joined
             continue
         if rows[-1]:
             rows.append("")
         for character in word:
-            if display_width(rows[-1] + character) > room:
+            if cell_len(rows[-1] + character) > room:
                 rows.append("")
             rows[-1] += character
     if amount:
-        rows[-1] += " " * (width - display_width(rows[-1]) - len(amount)) + amount
+        rows[-1] += " " * (width - cell_len(rows[-1]) - len(amount)) + amount
     return rows

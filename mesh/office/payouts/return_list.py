@@ -16,7 +16,7 @@ from mesh.office.payouts.camt import DOWNLOAD_CAMT, PAYMENT_ID, RETURN_REASONS, 
 from mesh.office.payouts.debits import Debit
 from mesh.office.payouts.returns import Return
 from mesh.office.spreadsheets.columns import match_columns, words_of
-from mesh.office.spreadsheets.encoding import decode_list
+from mesh.office.spreadsheets.encoding import recode_list
 from mesh.office.spreadsheets.grid import Grid, Note, cell_at, filled_rows, ignore_note, quoted
 from mesh.office.spreadsheets.sections import AS_TOTAL, SkippedRows, total_subject
 from mesh.office.spreadsheets.sheet import find_table, format_problems
@@ -126,7 +126,7 @@ def _read_list(data: bytes, note: Note) -> tuple[list[Return], str]:
 
 
 def _with_heading(data: bytes) -> bytes | Grid:
-    lines = [] if is_workbook(data) else decode_list(data, ignore_note).splitlines()
+    lines = [] if is_workbook(data) else recode_list(data, ignore_note).decode("utf-8-sig").splitlines()
     if not _BARE_ID.fullmatch(next(filter(str.strip, lines), "")):
         return data
     return Grid([(0, list(_COLUMNS)), *filled_rows((number, [line]) for number, line in enumerate(lines, 1))])

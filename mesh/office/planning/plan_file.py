@@ -9,7 +9,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from mesh.core.text import decode_text, suggest_name
+from mesh.core.encoding import decode_text
+from mesh.core.text import suggest_name
 from mesh.limits import PLAN_SAMPLES_MAX, PLAN_SEED_MAX
 from mesh.office.planning.draft import SAMPLES, SEED, CloneAssumptions, PlanDraft, parse_outage, parse_velocity
 from mesh.office.planning.plan import (

@@ -12,7 +12,7 @@ from mesh.core.text import format_list
 from mesh.limits import LONG_LIST_ROWS_MAX, LONG_WORKBOOK_SCALE, TABLE_ROWS_MAX, WORKBOOK_ROWS_MAX
 from mesh.office.spreadsheets.columns import match_columns
 from mesh.office.spreadsheets.csv_file import SEPARATORS, read_csv, sample_grids
-from mesh.office.spreadsheets.encoding import recode_list, repair_accents, repair_grid
+from mesh.office.spreadsheets.encoding import recode_list
 from mesh.office.spreadsheets.grid import BadSheet, Grid, Note, Row, cell_at, column_letters, ignore_note, quoted
 from mesh.office.spreadsheets.workbook import is_workbook, read_workbook
 
@@ -153,12 +153,12 @@ def _read_grid(data: bytes, search: _HeaderSearch, note: Note) -> Grid:
     if is_workbook(data):
         scale = max(search.scale, LONG_WORKBOOK_SCALE if (is_long := search.rows_max > TABLE_ROWS_MAX) else 1)
         grids = read_workbook(data, note, scale, search.rows_max if is_long else scale * WORKBOOK_ROWS_MAX)
-        return _pick_worksheet([repair_grid(one, note) for one in grids], search, note)
-    text = repair_accents(recode_list(data, note), note)
+        return _pick_worksheet(grids, search, note)
+    text = recode_list(data, note)
     samples = sample_grids(text)
     separator = max(samples, key=lambda separator: search.rank(samples[separator]))
     first_rows = _FIRST_ROWS if search.is_streamed else None
-    return repair_grid(read_csv(text, separator, search.rows_max, first_rows), note)
+    return read_csv(text, separator, search.rows_max, first_rows)
 
 
 def _read_table(grid: Grid, search: _HeaderSearch, note: Note) -> Sheet:
@@ -315,7 +315,7 @@ def _rejoin(grid: Grid, search: _HeaderSearch, note: Note) -> Grid | None:
                 "the wrong separator: use the CSV file itself"
             )
     note(f"The sheet holds CSV text that was not split into columns; it is split at each {separator!r}.")
-    return replace(read_csv(repair_accents(text, note), separator, search.rows_max), unit="row", spreadsheet_rows={})
+    return replace(read_csv(text, separator, search.rows_max), unit="row", spreadsheet_rows={})
 
 
 def _plain(cell: str) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 from typing import Final
 
-from mesh.core.text import display_width
+from rich.cells import cell_len
 
 _GAP: Final = "  "
 _INDENT: Final = "  "
@@ -19,13 +19,13 @@ def format_table(rows: Iterable[Sequence[str]], align: str = "<") -> list[str]:
     ['Bar         Owed', 'Main Bar  120.00', 'Tent        4.50']
     """
     table = list(rows)
-    widths = [max(map(display_width, column)) for column in zip_longest(*table, fillvalue="")]
+    widths = [max(map(cell_len, column)) for column in zip_longest(*table, fillvalue="")]
     sides = align.ljust(len(widths), align[-1])
     return [_GAP.join(map(_pad, row, widths, sides, strict=False)).rstrip() for row in table]
 
 
 def _pad(cell: str, width: int, side: str) -> str:
-    padding = " " * (width - display_width(cell))
+    padding = " " * (width - cell_len(cell))
     return padding + cell if side == ">" else cell + padding
 
 

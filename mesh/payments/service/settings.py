@@ -23,7 +23,8 @@ from enum import Enum
 from pathlib import Path
 from typing import Final
 
-from mesh.core.text import decode_text, suggest_name
+from mesh.core.encoding import decode_text
+from mesh.core.text import suggest_name
 from mesh.errors import LocalError
 from mesh.limits import SETTINGS_BYTES_MAX
 from mesh.shell.system.files import AlreadyExists, CannotRead, read_file, write_new_file

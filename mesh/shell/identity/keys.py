@@ -26,8 +26,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
+from mesh.core.encoding import decode_text
 from mesh.core.entry import SIGNATURE_BYTES
-from mesh.core.text import decode_text
 from mesh.errors import LocalError, PeerError
 from mesh.limits import KEY_FILE_BYTES_MAX, TOKEN_URI_CHARS_MAX
 from mesh.ports import Signer

@@ -28,7 +28,7 @@ from pkcs11 import Attribute, KeyType, Mechanism, MechanismFlag, ObjectClass, To
 from pkcs11 import exceptions as errors
 from pkcs11.types import SignMixin
 
-from mesh.core.text import decode_text
+from mesh.core.encoding import decode_text
 from mesh.errors import LocalError
 from mesh.limits import PIN_BYTES_MAX
 from mesh.shell.identity.pkcs11_uri import TokenUri

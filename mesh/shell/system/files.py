@@ -18,7 +18,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from mesh.core.text import decode_text
+from mesh.core.encoding import decode_text
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.process import belongs_to_another_user, user_id
 
@@ -219,7 +219,7 @@ def read_file(path: Path, *, bytes_max: int, meaning: str, private: bool = False
 
 
 def read_text_file(path: Path, *, bytes_max: int, meaning: str) -> str:
-    """Like :func:`read_file`, but decode the file as :func:`mesh.core.text.decode_text` does."""
+    """Like :func:`read_file`, but decode the file as :func:`mesh.core.encoding.decode_text` does."""
     return _decode(read_file(path, bytes_max=bytes_max, meaning=meaning), path, meaning)
 
 

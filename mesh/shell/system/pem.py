@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from mesh.core.text import decode_text
+from mesh.core.encoding import decode_text
 from mesh.limits import CERTIFICATE_BYTES_MAX
 from mesh.shell.system.files import read_file
 

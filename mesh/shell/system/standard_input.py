@@ -9,7 +9,7 @@ from typing import Final
 
 import trio
 
-from mesh.core.text import LineDecoder
+from mesh.core.encoding import LineDecoder
 from mesh.limits import COMMAND_BYTES_MAX
 
 STANDARD_INPUT: Final = 0

@@ -77,12 +77,11 @@ def test_deposit_amounts_of_successive_edits_share_their_products():
         read_prices(table.with_row("Deposit 3.00", {"price": "4"}).with_row("A", {"deposit": "3"}).grid(), euro)
 
 
-def test_download_that_was_opened_in_the_wrong_encoding_is_restored_or_refused():
+def test_download_that_was_opened_in_the_wrong_encoding_is_refused():
     header = ['ï»¿"name"', "pin"]
     for data in (with_rows(header, ["JÃ¶rg", "keep"]), '"ï»¿""name""",pin\nJÃ¶rg,keep'.encode()):
-        assert [row.name for row in read_staff(data)] == ["Jörg"]
-    with pytest.raises(LocalError, match=r"row 3.*choose the character set UTF-8"):
-        read_staff(with_rows(header, ["JÃ¶rg", "keep"], ["Ã?lvaro", "keep"]))
+        with pytest.raises(LocalError, match="column"):
+            read_staff(data)
 
 
 def test_apostrophe_of_an_ordinary_name_is_kept():

@@ -8,8 +8,8 @@ from typing import Final
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from rich.cells import cell_len
 
-from mesh.core.text import display_width
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
@@ -209,7 +209,7 @@ def test_copies_and_sales_without_a_network_say_so():
 def test_names_in_any_script_leave_the_amount_in_its_column(name, rows):
     text = receipt_named(name).text(32).split("\n")
     assert text[5 : 5 + len(rows)] == rows
-    assert {display_width(row) for row in text if row.endswith("13.00")} == {32}
+    assert {cell_len(row) for row in text if row.endswith("13.00")} == {32}
 
 
 names = st.text(max_size=80)
@@ -220,7 +220,7 @@ def test_no_row_is_wider_than_the_paper_and_no_amount_is_broken(name, seller, re
     sold = sale(1, [(GOODS, BEER, 1, amount, 2000)], {CASH: amount})
     receipt = build_receipt(sold, replace(HEADING, seller=seller, register=register), lambda line: name, EUR)
     rows = receipt.text(width).split("\n")
-    assert max(map(display_width, rows)) <= width
+    assert max(map(cell_len, rows)) <= width
     assert sum(row.endswith(" " + EUR.format(amount)[4:]) for row in rows) >= 3, "line, total and tender"
 
 

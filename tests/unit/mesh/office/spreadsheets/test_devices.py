@@ -213,7 +213,7 @@ def test_device_limit():
 @pytest.mark.parametrize(
     ("data", "problem"),
     [
-        ("name,roles\nКафе,reader\n".encode("cp1251"), "not UTF-8 text: save it as 'CSV UTF-8'"),
+        ("name,roles\nCrêpes,reader\n".encode("mac_roman"), "not UTF-8 text: save it as 'CSV UTF-8'"),
         (b"PK\x03\x04\x14\x00\x06\x00\xb5", "the workbook is damaged"),
         (b'name,roles\n"Bar A,reader\n', "check the quotation marks"),
         (b'name,roles\n"Bar A"x,reader\n', "cannot be read as CSV"),

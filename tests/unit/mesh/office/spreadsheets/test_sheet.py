@@ -1,4 +1,4 @@
-"""Encodings, separators, headers and size limits, which all lists share."""
+"""Separators, headers and size limits, which all lists share."""
 
 import pytest
 
@@ -12,29 +12,6 @@ def read(data, notes=None):
     note = [].append if notes is None else notes.append
     sheet = read_sheet(data, ("product", "price", "vat"), ("product", "price"), note=note)
     return [(sheet.place(line), *sheet.texts(cells).values()) for line, cells in sheet.rows]
-
-
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
-def test_unicode_needs_no_note(encoding):
-    notes = []
-    assert read("product;price\r\nCrêpe;3 €\r\n".encode(encoding), notes) == [("line 2", "Crêpe", "3 €")]
-    assert notes == []
-
-
-@pytest.mark.proves("C19")
-@pytest.mark.parametrize(
-    ("encoding", "called", "names"),
-    [
-        ("cp1252", "Windows-1252", ["Crêpe", "Bœuf à l’ail", "Škoda", "Jäger® 2 €", "ÉCLAIR", "Weißbier ½"]),
-        ("mac_roman", "Mac Roman", ["Crêpe", "Käse", "Café", "Glühwein", "Kölsch süß"]),
-        ("cp1250", "Windows-1250", ["Kiełbasa", "Żurek śląski"]),
-    ],
-)
-def test_legacy_encoding_is_detected_and_named(encoding, called, names):
-    for name in names:
-        notes = []
-        assert read(f"product;price\r\n{name};3\r\n".encode(encoding), notes) == [("line 2", name, "3")]
-        assert f"read as {called}" in notes[0]
 
 
 @pytest.mark.parametrize(
@@ -81,7 +58,6 @@ REFUSED = {
     "line 1: missing column 'price'": "id,name,cost,tax_name\n1,Lager,2,VAT",
     "begin the list with the header row product;price": "Beer 6,50\nFries 4,35",
     r"'Price \[A\]' and 'Price \[B\]'": "Name,Price [A],Price [B]\nBeer,1,2",
-    "line 3 is not UTF-8 text, unlike the rest": "product;price\nCrêpe;3\n".encode() + b"Caf\xe9;2",
     "not UTF-8 text: save it": b"\x89PNG\r\n\x1a\n\0\0",
     f"more than {TABLE_ROWS_MAX} rows": "product;price\n" + "a;1\n" * TABLE_ROWS_MAX,
     "too many columns": "product;price\n" + "a;" * (TABLE_COLUMNS_MAX + 1),

@@ -294,7 +294,8 @@ def test_reading_keeps_neither_unused_cells_nor_the_decoded_text(encoding):
     ]
     data = (text := "\r\n".join(wide)).encode(encoding)
     with MemoryMeter() as meter:
-        ((row_count, peak_bytes),) = meter.measure(count_rows, [data])
+        # The first list also loads chardet, whose size does not depend on the list.
+        _, (row_count, peak_bytes) = meter.measure(count_rows, ["\r\n".join(wide[:2]).encode(encoding), data])
     assert row_count == 2000 and peak_bytes < len(text) * (1 if encoding == "utf-8" else 2)
 
 

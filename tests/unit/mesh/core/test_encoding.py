@@ -5,8 +5,8 @@ import ssl
 
 import pytest
 
+from mesh.core.encoding import LineDecoder
 from mesh.core.kinds import Role
-from mesh.core.text import LineDecoder
 from mesh.office.planning.plan_file import EXAMPLE, read_plan
 from mesh.payments.service.settings import SETTINGS_FILE, read_settings
 from mesh.shell.identity.keys import load_identity, load_private_key
