@@ -1,22 +1,20 @@
 """Decoding of submitted forms: URL-encoded, or multipart (RFC 7578) if they have a file."""
 
 import hashlib
-import os
-import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from email.message import Message
-from email.parser import BytesHeaderParser
-from itertools import islice, pairwise
 from typing import IO, Any, Final
 from urllib.parse import parse_qsl
 
+from multipart import MultipartError, MultipartSegment, PushMultipartParser, parse_options_header
+
 from mesh.errors import PeerError
+from mesh.web.http import Spool
 
 FIELDS_MAX: Final = 1000
 TEXT_BYTES_MAX: Final = 256 * 1024
 """All fields of a form together, except its files."""
-_PART_HEAD_BYTES_MAX: Final = 4096
-_FILE_PART_HEAD: Final = re.compile(rb"; filename=.*?\r\n\r\n", re.DOTALL)
 _SECRET_FIELDS: Final = {"pin", "code", "token"}
 
 
@@ -53,58 +51,107 @@ class FormData:
 
 
 def parse_form(content_type: str, body: bytes) -> FormData:
-    if (boundary := _read_boundary(content_type)) is not None:
-        return _parse_multipart(body, boundary)
-    if len(body) > TEXT_BYTES_MAX or body.count(b"&") >= FIELDS_MAX:
-        raise BadForm("the form is too large")
-    form = FormData({}, {})
-    for name, value in parse_qsl(body.decode("utf-8", "replace"), keep_blank_values=True):
-        form.fields.setdefault(name, []).append(value)
-    return form
+    reader = _open_reader(content_type, None)
+    reader.feed(body)
+    return reader.finish()
 
 
-def parse_spooled_form(content_type: str, body: IO[bytes]) -> FormData:
-    """Parse a form whose last field is a file of any size, without reading that. `body` becomes its `large_file`."""
-    body.seek(0)
-    head = body.read(TEXT_BYTES_MAX + 1)
-    boundary, file_head = _read_boundary(content_type), _FILE_PART_HEAD.search(head)
-    if boundary is None or file_head is None:
-        return parse_form(content_type, head)
-    closing = b"\r\n--" + boundary + b"--"
-    tail_start = body.seek(max(file_head.end(), body.seek(0, os.SEEK_END) - _PART_HEAD_BYTES_MAX))
-    file_end = body.read().rfind(closing)
-    if file_end < 0:
-        raise BadForm("the form is incomplete")
-    body.truncate(tail_start + file_end)
-    body.seek(file_head.end())
-    form = _parse_multipart(head[: file_head.end()] + closing, boundary)
-    return replace(form, files={}, large_file=body) if form.files else form
+class SpooledForm(Spool):
+    """A form that is parsed as it arrives. Its one file goes to `file`, which becomes its `large_file`."""
+
+    def __init__(self, content_type: str, file: IO[bytes], bytes_max: int) -> None:
+        super().__init__(bytes_max)
+        self._reader, self._file = _open_reader(content_type, file), file
+        self.is_kept = False
+        """Set by a handler that needs the file after the request, and will close it."""
+
+    def write(self, data: bytes) -> None:
+        self._reader.feed(data)
+        self._file.flush()  # A full disk must be noticed during the upload.
+
+    def finish(self) -> FormData:
+        form = self._reader.finish()
+        self._file.seek(0)
+        return replace(form, files={}, large_file=self._file) if form.files else form
 
 
-def _read_boundary(content_type: str) -> bytes | None:
-    """Return None unless the form is multipart."""
-    header = Message()
-    header["content-type"] = content_type
-    if header.get_content_type() != "multipart/form-data":
-        return None
-    return header.get_boundary("").encode("latin-1", "replace")
+def _open_reader(content_type: str, large_file: IO[bytes] | None) -> _MultipartReader | _UrlEncodedReader:
+    media_type, options = parse_options_header(content_type)
+    if media_type == "multipart/form-data":
+        return _MultipartReader(options.get("boundary", ""), large_file)
+    return _UrlEncodedReader()
 
 
-def _parse_multipart(body: bytes, boundary: bytes) -> FormData:
-    delimiters = list(islice(re.finditer(rb"(?:\r\n|\A)--" + re.escape(boundary), body), FIELDS_MAX))
-    if not (boundary and delimiters and body.startswith(b"--", delimiters[-1].end())):
-        raise BadForm("the form is incomplete or has too many fields")
-    form, text_bytes = FormData({}, {}), 0
-    for before, after in pairwise(delimiters):  # A large file is copied only once.
-        head = body[before.end() : min(before.end() + _PART_HEAD_BYTES_MAX, after.start())].partition(b"\r\n\r\n")[0]
-        content = body[before.end() + len(head) + len(b"\r\n\r\n") : after.start()]
-        headers = BytesHeaderParser().parsebytes(head.lstrip())
-        name, filename = str(headers.get_param("name", "", "content-disposition")), headers.get_filename()
-        if filename is None:
-            text_bytes += len(content)
-            if text_bytes > TEXT_BYTES_MAX:
+class _UrlEncodedReader:
+    def __init__(self) -> None:
+        self._body = b""
+
+    def feed(self, data: bytes) -> None:
+        self._body += data
+        if len(self._body) > TEXT_BYTES_MAX or self._body.count(b"&") >= FIELDS_MAX:
+            raise BadForm("the form is too large")
+
+    def finish(self) -> FormData:
+        form = FormData({}, {})
+        for name, value in parse_qsl(self._body.decode("utf-8", "replace"), keep_blank_values=True):
+            form.fields.setdefault(name, []).append(value)
+        return form
+
+
+class _MultipartReader:
+    """Collects a form's parts within its limits. With `large_file`, a file's content goes there instead."""
+
+    def __init__(self, boundary: str, large_file: IO[bytes] | None) -> None:
+        with _refuse_malformed():
+            self._parser = PushMultipartParser(boundary, max_segment_count=FIELDS_MAX)
+        self._form, self._large_file, self._text_bytes = FormData({}, {}), large_file, 0
+        self._name, self._chunks = "", list[bytes]()
+        self._filename: str | None = None
+        """None for a text field, and empty if no file was chosen."""
+
+    def feed(self, data: bytes) -> None:
+        with _refuse_malformed():
+            for event in self._parser.parse(data) if data else ():  # No data would mean the end.
+                match event:
+                    case MultipartSegment():
+                        self._start_part(event)
+                    case None:
+                        self._end_part()
+                    case _:
+                        self._add_content(bytes(event))
+
+    def finish(self) -> FormData:
+        with _refuse_malformed():
+            self._parser.close()
+        return self._form
+
+    def _start_part(self, segment: MultipartSegment) -> None:
+        if segment.filename and self._form.files and self._large_file is not None:
+            raise BadForm("the form has more than one file")
+        self._name, self._filename, self._chunks = segment.name or "", segment.filename, []
+
+    def _add_content(self, chunk: bytes) -> None:
+        if self._filename is None:
+            self._text_bytes += len(chunk)
+            if self._text_bytes > TEXT_BYTES_MAX:
                 raise BadForm("the form is too large")
-            form.fields.setdefault(name, []).append(content.decode("utf-8", "replace"))
-        elif filename:
-            form.files[name] = content
-    return form
+            self._chunks.append(chunk)
+        elif self._filename and self._large_file is not None:
+            self._large_file.write(chunk)
+        elif self._filename:
+            self._chunks.append(chunk)
+
+    def _end_part(self) -> None:
+        content = b"".join(self._chunks)
+        if self._filename is None:
+            self._form.fields.setdefault(self._name, []).append(content.decode("utf-8", "replace"))
+        elif self._filename:
+            self._form.files[self._name] = content
+
+
+@contextmanager
+def _refuse_malformed() -> Iterator[None]:
+    try:
+        yield
+    except MultipartError as error:
+        raise BadForm("the form is incomplete or has too many fields") from error

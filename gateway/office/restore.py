@@ -16,7 +16,7 @@ import apsw
 
 from gateway.office.backup import EVENT_MEMBER, LEDGER_MEMBER
 from gateway.office.backup_archive import BackupTooLarge, DamagedBackup, ForeignFile, require_space, unpack_backup
-from gateway.office.form_data import TEXT_BYTES_MAX
+from gateway.office.form_data import TEXT_BYTES_MAX, SpooledForm
 from mesh.core.certificate import VenueRoot
 from mesh.core.kinds import Role
 from mesh.errors import TapmeshError
@@ -31,7 +31,6 @@ from mesh.shell.identity.restore_detection import mark_as_copy
 from mesh.shell.storage.store import OWN_FILE
 from mesh.shell.system.files import explain_write_errors, make_new_directory, rename_into_place, require_absent
 from mesh.shell.system.lock import is_locked, lock_directory
-from mesh.web.http import Spool
 
 RESTORE_ROUTE: Final = "/create/restore"
 SEPARATE_LEDGER_DIRECTORY: Final = "separate-ledger"
@@ -39,15 +38,15 @@ _SCRATCH_PREFIX: Final = ".tapmesh-restore-"
 
 
 @contextmanager
-def receive_backup(venue: Path, form_bytes: int) -> Iterator[Spool]:
-    """Yield a file for the upload. It has no name, so even a crash leaves nothing behind. Raises a `TapmeshError`."""
+def receive_backup(venue: Path, content_type: str, form_bytes: int) -> Iterator[SpooledForm]:
+    """Yield the upload's receiver, or raise a `TapmeshError`. Its file has no name, so even a crash leaves nothing."""
     bytes_max = BACKUP_BYTES_MAX + TEXT_BYTES_MAX
     if form_bytes > bytes_max:
         raise BackupTooLarge
     directory = venue.absolute().parent  # The directory for temporary files may be in memory.
     with explain_write_errors(venue), ExitStack() as stack:
         require_space(directory, form_bytes)
-        spool = Spool(stack.enter_context(TemporaryFile(dir=directory)), bytes_max)
+        spool = SpooledForm(content_type, stack.enter_context(TemporaryFile(dir=directory)), bytes_max)
         yield spool
         if spool.is_kept:
             stack.pop_all()

@@ -19,7 +19,7 @@ import trio
 from gateway.office import manual
 from gateway.office.access import FormTokens, LocalAccess, SharedAccess, remember_language
 from gateway.office.backup_archive import BackupTooLarge
-from gateway.office.form_data import TEXT_BYTES_MAX, BadForm, FormData, parse_form, parse_spooled_form
+from gateway.office.form_data import TEXT_BYTES_MAX, BadForm, FormData, SpooledForm, parse_form
 from gateway.office.handlers import Done, Download, Page, Routes, Visit, render
 from gateway.office.jobs import Failed, Job, Jobs, Preview
 from gateway.office.language import TRANSLATED_PAGES
@@ -95,13 +95,15 @@ class OfficeServer:
             return nullcontext()
         if isinstance(refusal := self._check_sender(request) or self._authorise(request), Response):
             raise BodyRefused(refusal)
-        return self._spool_backup(body_bytes) if is_backup else self._uploading
+        return self._spool_backup(request, body_bytes) if is_backup else self._uploading
 
     @asynccontextmanager
-    async def _spool_backup(self, body_bytes: int) -> AsyncIterator[Spool]:
+    async def _spool_backup(self, request: Request, body_bytes: int) -> AsyncIterator[Spool]:
         try:
-            with receive_backup(self._office.venue, body_bytes) as spool:
+            with receive_backup(self._office.venue, request.headers.get("content-type", ""), body_bytes) as spool:
                 yield spool
+        except BadForm as error:
+            raise BodyRefused(self._refuse(HTTPStatus.BAD_REQUEST, str(error))) from error
         except (LocalError, StorageError) as error:
             status = HTTPStatus.REQUEST_ENTITY_TOO_LARGE if isinstance(error, BackupTooLarge) else HTTPStatus.CONFLICT
             raise BodyRefused(self._refuse(status, str(error))) from error
@@ -163,8 +165,8 @@ class OfficeServer:
         return await trio.to_thread.run_sync(self._page, request, user, abandon_on_cancel=True)
 
     def _post(self, request: Request, user: User) -> Response:
-        content_type, spool = request.headers.get("content-type", ""), request.spool
-        data = parse_form(content_type, request.body) if spool is None else parse_spooled_form(content_type, spool.file)
+        spool = request.spool if isinstance(request.spool, SpooledForm) else None
+        data = parse_form(request.headers.get("content-type", ""), request.body) if spool is None else spool.finish()
         if not self._form_tokens.is_valid(user, data.text("_token")):
             reason = _("this form has expired. Nothing was changed: reload its page")
             return self._refuse(HTTPStatus.FORBIDDEN, reason, request)

@@ -5,6 +5,7 @@ measure inactivity and not total duration, because a large body can take minutes
 """
 
 import json
+from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
 from dataclasses import dataclass, field, replace
@@ -12,7 +13,7 @@ from email.utils import formatdate
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import IO, Final
+from typing import Final
 from urllib.parse import parse_qsl, urlsplit
 
 import h11
@@ -39,14 +40,15 @@ class BadHttp(PeerError):
     """The peer violated HTTP/1.1 or disconnected in the middle of a message."""
 
 
-@dataclass(slots=True)
-class Spool:
-    """A file that receives a body which is too large for memory. It has a limit of its own."""
+class Spool(ABC):
+    """The receiver of a body that is too large for memory. It has a limit of its own."""
 
-    file: IO[bytes]
-    bytes_max: int
-    is_kept: bool = False
-    """Set by a handler that needs the file after the request, and will close it."""
+    def __init__(self, bytes_max: int) -> None:
+        self.bytes_max = bytes_max
+
+    @abstractmethod
+    def write(self, data: bytes) -> None:
+        """Take the next part of the body. This runs in a thread, and its errors pass through the reservation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,9 +281,7 @@ async def _read_body(
 
 
 async def _move_to_spool(body: bytearray, spool: Spool) -> None:
-    file = trio.wrap_file(spool.file)
-    await file.write(body)
-    await file.flush()
+    await trio.to_thread.run_sync(spool.write, bytes(body))
     body.clear()
 
 

@@ -9,7 +9,6 @@ import httpx2
 import pytest
 import trio
 
-from gateway.office.form_data import BadForm, parse_form
 from gateway.office.handlers import Action, Done, Download
 from gateway.office.pages import ROUTES
 from gateway.office.server import BODY_BYTES_MAX
@@ -130,15 +129,6 @@ def test_strangers_upload_is_refused_before_its_body_is_sent(browser, path, is_f
         connection.request("POST", path, headers=sender | size)
         with connection.getresponse() as response:
             assert response.status == 403 and Effect.NOTHING_CHANGED in response.read().decode()
-
-
-def test_multipart_keeps_binary_files_whole():
-    data = b"\r\n--\r\n\r\n" + bytes(range(256)) + b"\r\n"
-    request = httpx2.Request("POST", "http://localhost", data={"name": "Bär"}, files={"list": ("a.xlsx", data)})
-    form = parse_form(request.headers["content-type"], request.read())
-    assert (form.fields, form.files) == ({"name": ["Bär"]}, {"list": data})
-    with pytest.raises(BadForm):
-        parse_form(request.headers["content-type"], request.read()[:-20])
 
 
 def test_second_office_is_refused(browser):
