@@ -1,7 +1,6 @@
 """Configurations and views that have the newest accounting rules, unless a test names older ones.
 
-The released constructors default to version 1, which no new event uses. So do views and ledgers that have no venue
-configuration: give them a `config_log`.
+Views and ledgers that have no venue configuration use version 1, which no new event does: give them a `config_log`.
 """
 
 from dataclasses import replace

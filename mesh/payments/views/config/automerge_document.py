@@ -9,7 +9,7 @@ zone, under `_DEVICE_ZONE_PREFIX` and the device's name, and whether a product i
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from functools import partial
 from typing import Any, Final
@@ -82,7 +82,7 @@ class _BaseFields:
     card_id_key: bytes
     limits: ConfiguredLimits = DEFAULT_LIMITS
     card_mac_key: bytes | None = None
-    rules: int = RULES_INITIAL
+    rules: int = field(kw_only=True)
     card_key_id: bytes | None = None
     fiscal: FiscalCountry | None = None
     cash_rounding_minor: int = NO_ROUNDING
@@ -161,11 +161,11 @@ def load(changes: Sequence[bytes]) -> Document:
 def read_fields(document: Document) -> ConfigFields:
     """Read and check the venue's fields, or raise :class:`BadConfig`."""
     values: dict[str, Any] = {}
-    for key, field in _FIELDS.items():
+    for key, value_type in _FIELDS.items():
         value = _guarded(partial(_read_scalar, document, key))
         if value is None and key not in _REQUIRED:
             continue
-        if field.is_valid(value):
+        if value_type.is_valid(value):
             values[key] = value
         elif key not in SETTINGS or SETTINGS[key].strict:
             problem = "missing or invalid" if key in _REQUIRED else "invalid"
@@ -246,8 +246,8 @@ def make_initial_change(actor: bytes, fields: ConfigFields) -> bytes:
 
 def check_fields(fields: ConfigFields) -> None:
     """Raise :class:`BadEdit` if a required field, a limit, the MAC key or a zone name is invalid."""
-    for key, field in _REQUIRED.items():
-        if not field.is_valid(getattr(fields, key)):
+    for key, value_type in _REQUIRED.items():
+        if not value_type.is_valid(getattr(fields, key)):
             raise BadEdit(f"venue configuration field {key!r} cannot be {getattr(fields, key)!r}")
     check_limits(fields.limits)
     if fields.card_mac_key is not None and not is_bytes_of(fields.card_mac_key, CARD_MAC_KEY_BYTES):
@@ -314,10 +314,10 @@ def _zone_display_name(item: object, key: str) -> str:
 
 
 def _apply(transaction: Transaction, edit: ConfigEdit) -> None:
-    for key, field in _FIELDS.items():
+    for key, value_type in _FIELDS.items():
         value = getattr(edit.limits if key in BOUNDS else edit, key)
         if value is not None:
-            transaction.put(ROOT, key, _SCALAR_TYPES[field.stored_as], value)
+            transaction.put(ROOT, key, _SCALAR_TYPES[value_type.stored_as], value)
     for zone, minutes in edit.courier_zones:
         transaction.put(ROOT, _COURIER_PREFIX + plain_zone(zone), ScalarType.Int, minutes)
     for name, zone in edit.device_zones:

@@ -13,13 +13,12 @@ Devices that store the same entries therefore have the same configuration. It ne
 import dataclasses
 import hashlib
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
 from mesh.payments.entries.automerge_change import BadChange, Change, parse_change
-from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.formats.cash_rounding import NO_ROUNDING
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, OfflineLimits
@@ -53,7 +52,7 @@ class _BaseConfig:
     """The limits that managers set explicitly. :attr:`limits` and :attr:`caps` fill in the defaults."""
     card_mac_key: bytes | None = None
     """The 16-byte MAC key for small chips. Only older configurations contain the key itself."""
-    rules: int = RULES_INITIAL
+    rules: int = field(kw_only=True)
     """The accounting rules version (:mod:`mesh.payments.views.membership.rules_version`)."""
     card_key_id: bytes | None = None
     """The id of the MAC key for small chips, which selling devices receive in CARD_KEY entries."""

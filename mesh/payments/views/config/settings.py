@@ -104,7 +104,7 @@ class OptionalFields:
     """The last fields of `VenueConfig`, `ConfigFields` and `ConfigEdit`. Releases that predate one ignore it.
 
     None means not set, or in an edit, unchanged. Empty text removes a value. Add a new field at the end: this is the
-    order of the constructors' parameters, and of a change's operations.
+    order of a change's operations.
     """
 
     seller_name: Annotated[

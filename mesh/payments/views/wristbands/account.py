@@ -178,7 +178,7 @@ class WristbandAccount:
     """The effective statements about missing top-ups (:mod:`mesh.payments.views.wristbands.missing_top_ups`)."""
     claims: tuple[ReimbursementClaim, ...] = ()
     """The claims that were applied."""
-    rules: int = RULES_INITIAL
+    rules: int = field(kw_only=True)
     """The version of the accounting rules under which the account was computed."""
     payouts: tuple[SignedPayout, ...] = ()
     """Bank payouts and donations in all states. Their debits are already included in the balance."""

@@ -20,7 +20,6 @@ from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.entries.sighting import decode_sighting, logs_sightings
 from mesh.payments.entries.tap_validation import TapRejection
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
@@ -87,8 +86,8 @@ class WristbandsView:
     """All wristband accounts known to one device. Entries may be folded in any order, and more than once.
 
     Pass `trust` to share one :class:`TrustView` with other views. If `tables` come from a checkpoint, open all of its
-    logs again before the first query. `rules` returns the event's accounting rules version; its default suits only an
-    event with version 1. `judged` receives each folded batch of taps with its validation results.
+    logs again before the first query. `rules` returns the event's accounting rules version. `judged` receives each
+    folded batch of taps with its validation results.
     """
 
     def __init__(
@@ -97,7 +96,7 @@ class WristbandsView:
         sharing: InternPool | None = None,
         tables: Tables | None = None,
         *,
-        rules: Callable[[], int] = lambda: RULES_INITIAL,
+        rules: Callable[[], int],
         judged: TapListener | None = None,
     ) -> None:
         self.rules, self.judged = rules, judged
