@@ -218,17 +218,12 @@ CHECK_REQUEST_BYTES_MAX: Final = 64
 CHECK_ANSWER_BYTES_MAX: Final = 8 * 1024
 CHECK_TIMEOUT_S: Final = 10.0
 """Time for which an online check is shown as pending. A healthy mesh needs one or two seconds."""
-CHECKS_ASKED_MAX: Final = 1024
-"""Unused, and kept as a public name: a reader remembers only its latest online check."""
 CHECKS_PER_LOG_MAX: Final = 4096
 """Online check requests per log that the service answers. Further ones are quarantined."""
 
 # --- Settlement -------------------------------------------------------------------------------------------------
 UPSTREAM_BATCH_BYTES_MAX: Final = 8 * 1024 * 1024
 """Body of an upload to the settlement service, or of any response from it."""
-UPSTREAM_BATCH_BYTES_MIN: Final = BATCH_BYTES_MAX
-"""Unused, like `UPSTREAM_QUICK_S`, and kept as a public name: see `gateway.forward.UploadPacer`."""
-UPSTREAM_QUICK_S: Final = 5.0
 UPSTREAM_RUNS_PER_BATCH_MAX: Final = 4096
 REFUSAL_CHARS_MAX: Final = 400
 """The service's reason for refusing a batch."""
@@ -248,14 +243,10 @@ ACK_BATCH_BURST_MAX: Final = 60
 """Batches that are published without waiting, after a quiet period."""
 ACK_SNAPSHOT_BATCHES: Final = 256
 """A gateway acknowledges all logs again after this many batches."""
-ACK_SUFFIX_ENTRIES: Final = 2 * ACK_SNAPSHOT_BATCHES
-"""The newest entries of an acknowledgement log that normally include a snapshot, and so supersede the rest."""
 STORE_EPOCHS_MAX: Final = 64
 """Epochs that one succession supersedes; more take several statements."""
 ACKS_PER_RESPONSE_MAX: Final = 256
 """Even the largest acknowledgements stay within `UPSTREAM_BATCH_BYTES_MAX`."""
-SETTLEMENT_CONNECTIONS_MAX: Final = 64
-"""Unused; kept for programs that import it. The service limits requests (gateway.settlement.api.admission)."""
 SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX: Final = 4
 """The capacity of each device's `ConnectionLimit`. A gateway needs one connection."""
 HTTP_SILENCE_S_MAX: Final = 30.0
@@ -377,8 +368,6 @@ CARRIED_LOGS_MAX: Final = 512
 """Logs per CARRIED entry."""
 CARRYING_PHONES_MAX: Final = 256
 """Phones whose contents a device tracks. The oldest are evicted."""
-BUNDLE_BYTES_MAX: Final = 1024 * 1024 * 1024
-"""Unused, and kept as a public name."""
 
 # --- A reader's screen --------------------------------------------------------------------------------------------
 SCREEN_COMMAND_BYTES_MAX: Final = 2048

@@ -53,15 +53,10 @@ HEADERS: Final = {
 }
 _HTML: Final = "text/html; charset=utf-8"
 _CONFIRMATION_FIELDS: Final = {"_token", "_page", "_form", "job"}
-_FILES: Final = {
-    "gateway.office": (
-        *("office.css", "forms.css", "books.css", "overview.css", "menu.css"),
-        *("office.js", "menu.js", "sold_out.js"),
-    ),
-    # No page links to these two any more, but their routes are released.
-    "mesh.dashboard": ("dashboard.css",),
-    "mesh.web": ("look.css",),
-}
+_FILES: Final = (
+    *("office.css", "forms.css", "books.css", "overview.css", "menu.css"),
+    *("office.js", "menu.js", "sold_out.js"),
+)
 
 
 class OfficeServer:
@@ -73,9 +68,7 @@ class OfficeServer:
         self._instance = secrets.token_hex(4)
         """Tells open pages of a restart, after which their form tokens are invalid."""
         self._manual = manual.Manual(manual.DIRECTORIES if isinstance(access, LocalAccess) else ())
-        self._files: dict[str, Response] = {}
-        for package, names in _FILES.items():
-            self._files |= load_files(package, {f"/{name}": name for name in names})
+        self._files = load_files("gateway.office", {f"/{name}": name for name in _FILES})
 
     async def serve(self, listeners: Sequence[trio.abc.Listener[trio.abc.Stream]]) -> None:
         serve = partial(

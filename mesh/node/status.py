@@ -40,10 +40,9 @@ class PeerStatus:
 
     name: str
     in_sync: bool
-    # Released programs compare with `PeerStatus(name, in_sync)`.
-    entries_to_send: int = field(default=0, compare=False)
-    entries_to_receive: int = field(default=0, compare=False)
-    bytes_to_receive: int = field(default=0, compare=False)
+    entries_to_send: int = 0
+    entries_to_receive: int = 0
+    bytes_to_receive: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from typing import Final
 
 from mesh.messages import _
 from mesh.payments.entries.wristband_record import SIGNED_RECORD_BYTES
-from reader.chips.profile import ChipIdentity, ChipObstacle, ChipRefused, SealKind, WristbandContext
+from reader.chips.profile import ChipIdentity, ChipObstacle, ChipRefused, WristbandContext
 
 AID: Final = b"\xf0TAPMESH"
 SLOTS: Final = 2
@@ -54,10 +54,6 @@ class IsoDepChip:
     @property
     def capacity(self) -> int:
         return SIGNED_RECORD_BYTES
-
-    @property
-    def seal_kind(self) -> SealKind:
-        return SealKind.ED25519
 
     @property
     def obstacle(self) -> ChipObstacle | None:

@@ -39,7 +39,6 @@ from reader.chips.profile import (
     ChipLost,
     ChipObstacle,
     ChipRefused,
-    SealKind,
     WristbandContext,
 )
 
@@ -143,10 +142,6 @@ class Ntag21xChip:
     @property
     def capacity(self) -> int:
         return MAC_RECORD_BYTES
-
-    @property
-    def seal_kind(self) -> SealKind:
-        return SealKind.MAC
 
     @property
     def obstacle(self) -> ChipObstacle | None:

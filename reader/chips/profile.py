@@ -92,9 +92,6 @@ class ChipProfile(Protocol):
         ...
 
     @property
-    def seal_kind(self) -> SealKind: ...
-
-    @property
     def obstacle(self) -> ChipObstacle | None:
         """The reason why this chip must not be written, if :meth:`read_slots` found one."""
         ...

@@ -17,7 +17,7 @@ from mesh.payments.running.device import Device
 from mesh.shell.storage.store import BatchStore
 from mesh.shell.system.garbage_collector import freeze_loaded_objects, shorten_collections
 from reader.card import BLANK_SLOT, FIRST_SEQ, seal
-from reader.chips.profile import Antenna, ChipIdentity, ChipProfile, DetectedChip, SealKind, WristbandContext
+from reader.chips.profile import Antenna, ChipIdentity, ChipProfile, DetectedChip, WristbandContext
 from reader.orders.intent import NO_SALES, OpenIntent
 from reader.program.tap_loop import TapLoop
 from reader.tap.commands import Command, NewOrder
@@ -113,7 +113,6 @@ class _MemoryChip:
     """An in-memory `ChipProfile` with a balance signed by this device. It is keyed, which every venue accepts."""
 
     capacity = SIGNED_RECORD_BYTES
-    seal_kind = SealKind.ED25519
     obstacle = None
 
     def __init__(self, serial: bytes, terms: VenueTerms, identity: ReaderIdentity, presented_us: int) -> None:

@@ -13,7 +13,6 @@ from gateway.settlement.audit import audit_ledger
 from gateway.settlement.opening import locate_ledger
 from mesh.core.kinds import Operation
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Purchase, Reason
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
 from tests.support.backends.sale_events import TAPS, drain
@@ -22,6 +21,7 @@ from tests.support.histories.clone_case import VENUE, uploads
 from tests.support.histories.replacement import ReplacementScene
 from tests.support.paths import TREE
 from tests.support.releases import unpack
+from tests.support.rules import RULES_GUEST_ACCOUNTS
 from tests.support.settlement.stores import PostgresLedgers, SqliteLedgers
 
 pytestmark = pytest.mark.full

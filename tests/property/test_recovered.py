@@ -78,6 +78,11 @@ def surviving_batches(evening: Evening, lost: set[tuple[int, int]]) -> list[Entr
     ]
 
 
+def all_shown(view):
+    """Return every gap that ends in a record signed by any device, ordered by wristband and seq."""
+    return view._find_gaps(frozenset())[0]
+
+
 def view_of(evening: Evening, runs: list[EntryBatch], cards: WristbandsView | None = None) -> RecoveryView:
     """Build a recovery view. Pass `cards` to inspect the underlying wristband view too."""
     cards, devices = cards or make_wristbands_view(), DevicesView(VENUE.root)
@@ -108,7 +113,7 @@ def test_recovery_is_exact_for_wristbands_that_are_seen_again(data: st.DataObjec
     evening = data.draw(evenings())
     lost = losses(data, evening)
     view = view_of(evening, surviving_batches(evening, lost))
-    shown = view.all_shown()
+    shown = all_shown(view)
     told = {(one.card, write) for one in shown for write in range(one.gap.first_seq, one.gap.last_seq + 1)}
     assert len(told) == sum(one.gap.writes for one in shown), "no write is told of twice"
     for card in {tap.card for tap in evening.taps}:
@@ -149,7 +154,7 @@ def test_sales_that_nobody_can_tell_of_are_within_the_bound(data: st.DataObject)
     lost = {place for place in losses(data, evening) if place[0] == 0}
     view = view_of(evening, surviving_batches(evening, lost))
     left = view.recover({LOST.certificate.serial})
-    told = {(one.card, w) for one in view.all_shown() for w in range(one.gap.first_seq, one.gap.last_seq + 1)}
+    told = {(one.card, w) for one in all_shown(view) for w in range(one.gap.first_seq, one.gap.last_seq + 1)}
     unseen = [tap for tap in evening.taps if (tap.device, tap.seq) in lost and (tap.card, tap.write) not in told]
     assert left.unseen_sales_minor_max is not None
     assert sum(tap.spent for tap in unseen) <= left.unseen_sales_minor_max
@@ -164,7 +169,7 @@ def test_order_in_which_entries_came_back_makes_no_difference(data: st.DataObjec
     again = data.draw(st.permutations([*runs, *data.draw(st.lists(st.sampled_from(runs), max_size=5))]))
     one, other = view_of(evening, runs), view_of(evening, again)
     assert one.recover(serials) == other.recover(serials)
-    assert one.all_shown() == other.all_shown()
+    assert all_shown(one) == all_shown(other)
 
 
 @pytest.mark.proves("B6", "S1.20")
@@ -174,7 +179,7 @@ def test_gaps_explain_the_account_difference_and_block_nobody(data: st.DataObjec
     evening = data.draw(evenings())
     lost = losses(data, evening)
     cards = make_wristbands_view()
-    shown = view_of(evening, surviving_batches(evening, lost), cards).all_shown()
+    shown = all_shown(view_of(evening, surviving_batches(evening, lost), cards))
     assert cards.all_conflicts() == []
     for card in cards.cards():
         taps = [tap for tap in evening.taps if tap.card == card]

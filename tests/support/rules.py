@@ -7,9 +7,15 @@ from dataclasses import replace
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.formats.rules_history import INTRODUCED_IN
 from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.payments.views.wristbands.view import WristbandsView
 from tests.support.factory import LogWriter, Venue
+
+RULES_CORROBORATION = INTRODUCED_IN["excludes_uncorroborated"]
+RULES_GUEST_ACCOUNTS = INTRODUCED_IN["carries_over"]
+RULES_DEPOSIT_RETURNS = INTRODUCED_IN["returns_deposits"]
+RULES_NIGHTS = INTRODUCED_IN["renews_caps_nightly"]
 
 _DEFAULTS = ConfigFields(
     name="Riverside",

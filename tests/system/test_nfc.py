@@ -17,7 +17,7 @@ from nfc.clf import RemoteTarget
 from mesh.payments.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.chips.image import load_image
 from reader.chips.loopback import LoopbackReader
-from reader.chips.profile import ChipLost, ChipProfile, DetectedChip, NoReaderDevice, SealKind
+from reader.chips.profile import ChipLost, ChipProfile, DetectedChip, NoReaderDevice
 from reader.chips.radio import Radio, open_radio
 from tests.support.processes.commands import WRISTBAND
 from tests.support.processes.programs import Program, free_udp_port, run, run_ok
@@ -64,7 +64,7 @@ def addresses_of(port: int) -> set[str]:
 def test_a_wristband_is_read_written_and_read_back(tmp_path: Path, port: int, radio: Radio) -> None:
     with wristband(tmp_path / "band", port, "--chip", "ntag424"):
         chip = find(radio)
-        assert (chip.capacity, chip.seal_kind) == (SIGNED_RECORD_BYTES, SealKind.ED25519)
+        assert chip.capacity == SIGNED_RECORD_BYTES
         assert chip.read_slots() == (bytes(SIGNED_RECORD_BYTES), bytes(SIGNED_RECORD_BYTES))
         chip.write_slot(1, NEW)
         assert chip.read_slot(1) == NEW

@@ -9,7 +9,6 @@ from itertools import chain, islice
 from gateway.settlement.accounting import closing, results
 from gateway.settlement.accounting.accounts import WristbandAccounts
 from gateway.settlement.accounting.case_source import LedgerCases
-from gateway.settlement.accounting.drawers import register_drawers
 from gateway.settlement.accounting.holdings import LedgerHoldings
 from gateway.settlement.accounting.ingest import LedgerIngest
 from gateway.settlement.accounting.ledger import CONTRA_ACCOUNT, Account
@@ -185,15 +184,6 @@ class LedgerReports:
         for wristband in self._rows.prefetch_taps(wristbands):
             yield self.card(wristband)
 
-    def tap_times(self) -> dict[tuple[int, int], int]:
-        """Return each money entry's device timestamp in Unix milliseconds, by (log number, seq). For display only."""
-        return {
-            (log.number, entry.seq): entry.time_ms
-            for log in self._logs.by_id.values()
-            if log.lane is Lane.MONEY
-            for entry in (decode_entry(data) for _, data in self._rows.entries(log.number))
-        }
-
     def entries_of(self, lane: Lane, kind: Kind) -> Iterator[tuple[DeviceCertificate, Entry]]:
         """Yield every stored entry of this lane and kind, with its author's certificate."""
         for log in self._logs.by_id.values():
@@ -226,9 +216,6 @@ class LedgerReports:
             holdings = self.holdings()
             holdings.fold_closes()  # This also finds the certificates of devices that never synced.
             report.add_adjustments(place_adjustments(adjustments, holdings.views), scope.night)
-
-    def cash_by_till(self) -> list[results.TillCash]:
-        return [totals for totals, _ in register_drawers(self.takings())]
 
     def sold_by_device(self) -> list[results.DeviceSales]:
         return self.takings().sold_by_device()

@@ -18,21 +18,14 @@ RULES_INITIAL: Final = INITIAL_VERSION
 RULES_LATEST: Final = LATEST_VERSION
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
 
-# The released names of versions. To find out whether a rule applies, use `rules_of`.
-RULES_CORROBORATION: Final = INTRODUCED_IN["excludes_uncorroborated"]
+# The versions that messages name. To find out whether a rule applies, use `rules_of`.
 RULES_DECISIONS: Final = INTRODUCED_IN["has_decisions"]
 RULES_ACCOUNTS: Final = INTRODUCED_IN["disputes_single_taps"]
-RULES_CHIP_KEYS: Final = INTRODUCED_IN["serves_keyed_wristbands"]
 RULES_BANK_PAYOUTS: Final = INTRODUCED_IN["has_bank_payouts"]
-RULES_REISSUE_CODE: Final = INTRODUCED_IN["checks_reissue_codes"]
 RULES_ADJUSTMENTS: Final = INTRODUCED_IN["has_adjustments"]
 RULES_TICKETS: Final = INTRODUCED_IN["has_tickets"]
-RULES_GUEST_ACCOUNTS: Final = INTRODUCED_IN["carries_over"]
 RULES_PAYOUT_CORRECTIONS: Final = INTRODUCED_IN["corrects_payouts"]
-RULES_BARS: Final = INTRODUCED_IN["has_bars"]
-RULES_DEPOSIT_RETURNS: Final = INTRODUCED_IN["returns_deposits"]
 RULES_REFUNDS: Final = INTRODUCED_IN["has_manager_refunds"]
-RULES_NIGHTS: Final = INTRODUCED_IN["renews_caps_nightly"]
 
 
 class BadRules(PeerError):

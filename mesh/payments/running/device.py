@@ -228,11 +228,9 @@ class Device(Host):
         with self.views.changing:
             return self.views.fold(run, genesis, self.node.untrusted_from.get(run.log_id))
 
-    def link_ended(self, link: int, reason: CloseReason | str, *, has_failed: bool = False) -> bool:
-        if isinstance(reason, str):  # The released signature, like `has_failed`.
-            reason = CloseReason(Cause.OTHER, (reason,))
+    def link_ended(self, link: int, reason: CloseReason) -> bool:
         if link in self._connected_peers and reason.cause is not Cause.WRONG_ZONE:  # A refusal brings no updates.
-            has_failed |= reason.cause in FAILURES
+            has_failed = reason.cause in FAILURES
             self.neighbours.on_link_ended(self._connected_peers[link][0], trio.current_time(), has_failed=has_failed)
         return super().link_ended(link, reason)
 

@@ -39,7 +39,7 @@ from mesh.payments.formats.offline_limits import BOUNDS, DEFAULT_LIMITS, Configu
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.bars import KEY_PREFIXES, decode_bars
 from mesh.payments.views.config.setting_types import Setting, ValueType, binary, integer
-from mesh.payments.views.config.settings import DECLARATIONS, PER_TAP_CAP, SELLER_TEXT, SETTINGS, OptionalFields
+from mesh.payments.views.config.settings import DECLARATIONS, PER_TAP_CAP, SETTINGS, OptionalFields
 
 EVENT_BYTES: Final = 4
 CARD_ID_KEY_BYTES: Final = 16
@@ -119,10 +119,6 @@ class ConfigEdit(OptionalFields, _BaseEdit):
 
 def _is_venue_name(value: object) -> bool:
     return isinstance(value, str) and 1 <= len(value) <= VENUE_NAME_CHARS_MAX and value.isprintable()
-
-
-def is_seller_text(value: object) -> bool:
-    return SELLER_TEXT.is_valid(value)
 
 
 _REQUIRED: Final = {

@@ -219,10 +219,6 @@ class RecoveryView:
             unseen_sales_minor_max=self._total_balance() if certificates and sells_only else None,
         )
 
-    def all_shown(self) -> tuple[WitnessedGap, ...]:
-        """Return every gap that ends in a record signed by any device, ordered by wristband and seq."""
-        return self._find_gaps(frozenset())[0]
-
     def _find_gaps(self, serials: frozenset[int]) -> tuple[tuple[WitnessedGap, ...], tuple[UnverifiedRecord, ...]]:
         source, by_wristband = WristbandSource(self._wristbands, self._devices), defaultdict(list)
         shown_in = {data: location for locations in self._witnesses.values() for data, location in locations.items()}
@@ -335,10 +331,6 @@ class RecoveryView:
         }
         stored = sum(signs.get(txn.named_operation, 0) * txn.amount_minor for txn in transactions)
         return acknowledgement.sum_minor - stored if acknowledgement.sum_minor >= stored else None
-
-
-def device_key_id(certificate: DeviceCertificate) -> bytes:
-    return author_of(certificate).key_id
 
 
 def _operation_totals(amounts: dict[int, list[int]]) -> tuple[OperationTotal, ...]:

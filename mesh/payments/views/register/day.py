@@ -6,7 +6,7 @@ A business day groups the postings of one shift (:mod:`.views.sales`), so the re
 * The expected cash is the opening float plus all cash movements since.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from itertools import groupby
@@ -173,8 +173,6 @@ class BusinessDay:
     signed_after_restore: bool = False
     """True if the Z report differs only because the register had lost entries (:mod:`.views.register.replay`)."""
     ticket_top_ups_minor: int = 0
-    cash_top_ups: Counter[int] = field(default_factory=Counter, init=False, repr=False, compare=False)
-    """The amounts by cashier. No report needs them, but the field is released."""
     journal: Journal = field(default_factory=Journal, init=False, repr=False, compare=False)
     """The state of :func:`add_entry`."""
 
@@ -359,8 +357,6 @@ def _add_receipts_and_cashiers(day: BusinessDay, records: Iterable[JournalRecord
         for posting in postings:
             if posting.account is SalesAccount.TOP_UPS:
                 day.cashiers[cashier].top_ups_minor -= posting.amount_minor
-                if posting.method is PaymentMethod.CASH:
-                    day.cash_top_ups[cashier] -= posting.amount_minor
                 if posting.quantity < 0:
                     day.adjustments[AdjustmentGroup(cashier)].add(-posting.quantity, posting.amount_minor, None)
             elif posting.account is SalesAccount.PAYOUTS:

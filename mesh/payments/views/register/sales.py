@@ -3,23 +3,17 @@
 The figures group the same postings as the Z reports (:mod:`mesh.payments.views.sales`), and agree with them.
 """
 
-from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from mesh.core.entry import Entry
-from mesh.core.kinds import Kind
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
-from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody, decode_sale
-from mesh.payments.entries.till import ClosingTotals
+from mesh.payments.entries.sale import LineKind
 from mesh.payments.formats.csv_export import NameCell, NumberCell
 from mesh.payments.formats.currency import Currency
-from mesh.payments.views.register.day import BusinessDay, business_days
-from mesh.payments.views.sales.allocation import LineShare, split_lines
-from mesh.payments.views.sales.postings import LINE_KINDS, Posting, sale_postings
+from mesh.payments.views.sales.postings import LINE_KINDS, Posting
 from mesh.payments.views.sales.totals import SalesTotal, Tally, sum_lines
 
 OPEN_AMOUNT_LABEL: Final = "typed amounts"
@@ -36,21 +30,6 @@ LINE_KIND_LABELS: Final = {
 
 type ProductNameLookup = Callable[[bytes, int], str]
 """Maps a price list digest and a product number to the product's name, or to "" if it is unknown."""
-
-
-@dataclass(frozen=True, slots=True)
-class DaySales:
-    """A business day with its computed totals, its signed totals and its sales."""
-
-    day: BusinessDay
-    signed: ClosingTotals | None
-    """None until the day is closed."""
-    sales: tuple[tuple[int, SaleBody], ...]
-    """(Unix time in milliseconds, sale) pairs."""
-
-    @property
-    def ties_out(self) -> bool:
-        return self.day.ties_out(self.signed)
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -118,50 +97,3 @@ def format_plain_amount(amount_minor: int, currency: Currency) -> NumberCell:
     '-6.50'
     """
     return NumberCell(currency.format_plain(amount_minor))
-
-
-# -- Adapters for programs that work with decoded sales ------------------------------------------------------------
-
-
-def sales_by_day(entries: Iterable[Entry]) -> Iterator[DaySales]:
-    """Yield each business day in a register's money entries, oldest first. The last may still be open."""
-    sales: list[tuple[int, SaleBody]] = []
-
-    def collect_sales() -> Iterator[Entry]:
-        for entry in entries:
-            if entry.kind == Kind.SALE:
-                sales.append((entry.time_ms, decode_sale(entry.body)))
-            yield entry
-
-    for day, signed in business_days(collect_sales()):
-        if signed is not None or sales or day.opened_ms:  # A float that was carried over does not open a day.
-            yield DaySales(day, signed, tuple(sales))
-        sales.clear()
-
-
-def group_sales(
-    sales: Iterable[tuple[int, SaleBody]], name_of: ProductNameLookup, hour_of: Callable[[int], str]
-) -> dict[SalesGroup, SalesTotal]:
-    """Sum order lines by :class:`SalesGroup`. `hour_of` formats a timestamp as its date and hour."""
-    hours: defaultdict[str, Counter[Posting]] = defaultdict(Counter)
-    for time_ms, sale in sales:
-        hours[hour_of(time_ms)].update(sale_postings(sale))
-    return group_postings(hours, name_of)
-
-
-def split_by_method(sale: SaleBody) -> Iterator[tuple[OrderLine, PaymentMethod, LineShare]]:
-    """Yield each line's (quantity, gross, net) share for each payment method. The shares add up to the line."""
-    return split_lines(sale.order.lines, [(tender.kind, tender.amount_minor) for tender in sale.tenders])
-
-
-def spreadsheet_rows(
-    days_of: Iterable[tuple[str, DaySales]],
-    name_of: ProductNameLookup,
-    hour_of: Callable[[int], str],
-    currency: Currency,
-) -> Iterator[Sequence[str | int]]:
-    """Yield the heading and the rows for (register name, day) pairs."""
-    yield COLUMNS
-    for register, daily in days_of:
-        z = daily.day.z if daily.signed else None
-        yield from sales_rows(register, z, group_sales(daily.sales, name_of, hour_of), currency)

@@ -4,7 +4,7 @@ from random import Random
 
 from gateway.forwarding.batch_schedule import BatchSchedule
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.limits import ACK_BATCH_BURST_MAX, ACK_BATCH_INTERVAL_S, ACK_BATCH_LOGS_MAX, ACK_SUFFIX_ENTRIES
+from mesh.limits import ACK_BATCH_BURST_MAX, ACK_BATCH_INTERVAL_S, ACK_BATCH_LOGS_MAX, ACK_SNAPSHOT_BATCHES
 from mesh.payments.formats.acknowledgement_batch import (
     AcknowledgedHead,
     AcknowledgementBatch,
@@ -12,6 +12,8 @@ from mesh.payments.formats.acknowledgement_batch import (
 )
 from tests.support.factory import LogWriter, Venue
 
+ACK_SUFFIX_ENTRIES = 2 * ACK_SNAPSHOT_BATCHES
+"""The newest entries of an acknowledgement log that normally include a snapshot, and so supersede the rest."""
 LOGS = [number.to_bytes(16) for number in range(1200)]
 FESTIVAL_S, FESTIVAL_CHANGES = 3 * 12 * 3600, 536_670
 """The reference festival's opening time, and how often a log grows in it."""

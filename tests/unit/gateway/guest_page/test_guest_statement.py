@@ -10,10 +10,11 @@ from gateway.office.text.cases_json import history_document
 from gateway.settlement.postgres.connection import VenueDatabase
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from tests.support.factory import Wristband, seal
 from tests.support.guest_page import BEER, Guest, GuestEvent
+from tests.support.rules import RULES_GUEST_ACCOUNTS
 from tests.support.settlement.stores import PostgresLedgers
 from tests.support.wording import ClaimStatus
 

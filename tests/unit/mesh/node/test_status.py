@@ -10,7 +10,7 @@ from dataclasses import asdict
 import pytest
 import trio
 
-from mesh.node import Authority, PeerStatus, last_errors, open_node
+from mesh.node import Authority, last_errors, open_node
 from mesh.node.member import host_of
 from tests.support.deadline import DEADLINE_S
 from tests.support.library import HOST
@@ -47,6 +47,10 @@ def port():
         yield reserved.getsockname()[1]
 
 
+def sync_states(status):
+    return [(peer.name, peer.in_sync) for peer in status.peers]
+
+
 async def until(node, condition):
     with trio.move_on_after(DEADLINE_S):
         while not condition(status := node.status()):  # noqa: ASYNC110
@@ -81,7 +85,7 @@ async def test_confirmations_survive_restarts_until_they_are_in_doubt(start, aut
     async with start("a") as a:
         await a.append_many(KIND, [b"1", b"2"])
         async with start("b", a.port):
-            await until(a, lambda status: (status.unconfirmed, status.peers) == (0, (PeerStatus("b", True),)))
+            await until(a, lambda status: (status.unconfirmed, sync_states(status)) == (0, [("b", True)]))
         await until(a, lambda status: not status.peers)
         await a.append(KIND, b"3")
         assert a.status().unconfirmed == 1
@@ -98,7 +102,7 @@ async def test_confirmations_survive_restarts_until_they_are_in_doubt(start, aut
                 path.unlink()
             monkeypatch.setattr(type(host_of(a).links), "serve", lambda *_: None)
             async with start("b", a.port):
-                await until(a, lambda status: status.peers == (PeerStatus("b", False),))
+                await until(a, lambda status: sync_states(status) == [("b", False)])
         assert a.status().unconfirmed == 3
 
 

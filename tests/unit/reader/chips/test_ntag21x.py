@@ -11,7 +11,7 @@ from reader.chips.emulator import ActiveChip
 from reader.chips.image import blank_image
 from reader.chips.ntag21x import ACK, CFGLCK, FAST_READ, PAGE_BYTES, PROT, PWD_AUTH, WRITE, Ntag21xChip, tap_commands
 from reader.chips.ntag_memory import NAK, PagedChip
-from reader.chips.profile import ChipLost, ChipObstacle, ChipRefused, SealKind, WristbandContext
+from reader.chips.profile import ChipLost, ChipObstacle, ChipRefused, WristbandContext
 from reader.chips.timing import LAYOUTS, Chip
 from tests.support.hardware.chips import CARD, Band
 
@@ -32,7 +32,7 @@ def phone(band: Band, command: bytes) -> bytes:
 
 def test_top_up_and_sale_send_exactly_the_commands_of_the_timing_model(band):
     chip = band.activate()
-    assert (chip.capacity, chip.seal_kind) == (MAC_RECORD_BYTES, SealKind.MAC)
+    assert chip.capacity == MAC_RECORD_BYTES
     layout = LAYOUTS[band.image.chip]
     for operation, amount, is_first in ((Operation.TOP_UP, 2000, True), (Operation.SALE, 650, False)):
         band.tap(operation, amount)

@@ -16,7 +16,6 @@ from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.cli import main
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.entries.rules import RULES_CORROBORATION
 from mesh.payments.entries.sale import LineKind, Order, SaleBody
 from mesh.payments.entries.supplement import Supplement
 from mesh.payments.running.device import open_device
@@ -27,6 +26,7 @@ from tests.support.factory import Venue, Wristband
 from tests.support.histories.clone_case import VENUE, ClonedWristband, uploads
 from tests.support.processes.programs import unwrap
 from tests.support.register import money_log
+from tests.support.rules import RULES_CORROBORATION
 
 
 @pytest.fixture

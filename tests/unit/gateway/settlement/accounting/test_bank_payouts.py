@@ -18,7 +18,7 @@ from mesh.core.log_flags import LogFlag
 from mesh.errors import LocalError
 from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod, ReversalReason
 from mesh.payments.entries.night_mark import NightEvent, NightMark
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS, RULES_DECISIONS, RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS, RULES_DECISIONS
 from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.payments.formats.online_check import CheckVerdict
 from mesh.payments.views.wristbands.losses import LossReason
@@ -27,6 +27,7 @@ from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import VENUE, uploads
 from tests.support.histories.payouts import PayoutScene
 from tests.support.night.closing import ClosingNight, tapmesh
+from tests.support.rules import RULES_GUEST_ACCOUNTS
 from tests.support.settlement.auditor import AUDITOR
 from tests.support.wording import Figure
 

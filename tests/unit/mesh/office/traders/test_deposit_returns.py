@@ -4,9 +4,9 @@ import pytest
 
 from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
 from mesh.payments.service.night import open_holdings, read_night
 from tests.support.devices.replicas import store_logs
+from tests.support.rules import RULES_DEPOSIT_RETURNS
 from tests.support.settlement.trader_event import BEER, CASH, CUP, CUP_BACK, Stall, TraderEvent, tapmesh
 
 

@@ -1,5 +1,7 @@
 """Every payment method appears in every report that is computed from a register's own log."""
 
+from collections import Counter
+
 import pytest
 
 from mesh.core.entry import decode_entry
@@ -8,8 +10,10 @@ from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PAYMENT_METHOD
 from mesh.payments.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.monitoring.money_at_risk import sum_money_at_risk
-from mesh.payments.views.register.sales import sales_by_day, spreadsheet_rows
+from mesh.payments.views.register.day import business_days
+from mesh.payments.views.register.sales import COLUMNS, group_postings, sales_rows
 from mesh.payments.views.register.z_report import ReportHeading, z_report_fields, z_report_lines
+from mesh.payments.views.sales.postings import sale_postings
 from tests.support.factory import LogWriter, Venue
 from tests.support.histories.tickets import FIRST, TicketScene
 
@@ -21,14 +25,16 @@ HEADING = ReportHeading("bar", str, str)
 def test_sale_appears_in_every_report(method: PaymentMethod) -> None:
     log = LogWriter(Venue().device("bar", Role.READER))
     order = Order(b"", 0, 0, 0, (open_amount_line(650),))
-    log.append(Kind.SALE, SaleBody(1, bytes(16), order, (Tender(method, 650, b""),)).encode())
-    (sales,) = sales_by_day(map(decode_entry, log.entries))
+    sale = SaleBody(1, bytes(16), order, (Tender(method, 650, b""),))
+    log.append(Kind.SALE, sale.encode())
+    ((day, _),) = business_days(map(decode_entry, log.entries))
     label = PAYMENT_LABELS[method]
 
-    text = " ".join(" ".join(z_report_lines(sales.day, HEADING, EUR)).split())
+    text = " ".join(" ".join(z_report_lines(day, HEADING, EUR)).split())
     assert f"PAYMENTS {label} 6.50 Total 6.50" in text
-    assert z_report_fields(sales.day, HEADING)["tenders"][method.name.lower()] == {"in_minor": 650, "back_minor": 0}
-    row = dict(zip(*spreadsheet_rows([("bar", sales)], lambda digest, number: "", str, EUR), strict=True))
+    assert z_report_fields(day, HEADING)["tenders"][method.name.lower()] == {"in_minor": 650, "back_minor": 0}
+    totals = group_postings({"": Counter(sale_postings(sale))}, lambda digest, number: "")
+    row = dict(zip(COLUMNS, *sales_rows("bar", None, totals, EUR), strict=True))
     assert (row["paid by"], row["amount"]) == (label.lower(), "6.50")
 
     is_summed_from_taps = method is PaymentMethod.WRISTBAND
@@ -44,6 +50,6 @@ def test_methods_can_be_told_apart_in_every_report() -> None:
 
 def test_ticket_credit_has_its_own_line_in_the_z_report_and_stays_out_of_the_drawer():
     (scene := TicketScene()).publish({FIRST: 5000})
-    (sales,) = sales_by_day(map(decode_entry, scene.load(FIRST, scene.gates[0]).gate.entries))
-    assert "Ticket credit 50.00" in " ".join(" ".join(z_report_lines(sales.day, HEADING, EUR)).split())
-    assert (sales.day.drawer.top_ups_minor, sales.day.card_top_ups_minor, sales.day.receipts) == (0, 0, 0)
+    ((day, _),) = business_days(map(decode_entry, scene.load(FIRST, scene.gates[0]).gate.entries))
+    assert "Ticket credit 50.00" in " ".join(" ".join(z_report_lines(day, HEADING, EUR)).split())
+    assert (day.drawer.top_ups_minor, day.card_top_ups_minor, day.receipts) == (0, 0, 0)

@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from mesh.payments.entries import rules as released
 from mesh.payments.formats.rules_history import INTRODUCED_IN, LATEST_VERSION, rules_of
 from tests.support.paths import TREE
 
@@ -63,21 +62,6 @@ def test_version_of_a_later_release_has_every_known_rule():
 
 
 @pytest.mark.parametrize(
-    ("version", "names"),
-    [
-        (1, "INITIAL"),
-        (2, "CORROBORATION"),
-        (3, "DECISIONS"),
-        (4, "ACCOUNTS CHIP_KEYS BANK_PAYOUTS REISSUE_CODE"),
-        (5, "ADJUSTMENTS TICKETS"),
-        (6, "GUEST_ACCOUNTS PAYOUT_CORRECTIONS BARS DEPOSIT_RETURNS NIGHTS"),
-    ],
-)
-def test_released_constants_keep_their_values(version, names):
-    assert {getattr(released, f"RULES_{name}") for name in names.split()} == {version}
-
-
-@pytest.mark.parametrize(
     ("source", "lines"),
     [
         ("config.rules >= 6", [1]),
@@ -89,7 +73,7 @@ def test_released_constants_keep_their_values(version, names):
         ("status['rules'] < 6", [1]),
         ("version = config.rules\nversion >= 6", [2]),
         ("match config.rules:\n    case 6: pass", [1]),
-        ("number != RULES_BARS", [1]),
+        ("number != RULES_TICKETS", [1]),
         ("logs.rules_version() != rules", []),
     ],
 )

@@ -7,11 +7,12 @@ import pytest
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Lane, Operation, Role
-from mesh.payments.entries.rules import RULES_LATEST, RULES_NIGHTS
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.wristbands.caps import ZERO_TOTALS
 from tests.support.factory import Wristband
 from tests.support.night.event import Bar, Event
+from tests.support.rules import RULES_NIGHTS
 
 LIMITS = ConfiguredLimits(till_top_ups_cap_minor=100)
 

@@ -4,13 +4,14 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.entries.manager_adjustment import Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.entries.sighting import encode_sighting
 from tests.support.factory import LogWriter
 from tests.support.histories.adjustments import adjust
 from tests.support.histories.tickets import VENUE, TicketScene
 from tests.support.night.closing import ClosingNight, tapmesh
 from tests.support.register.money_log import RegisterLog, cash, line
+from tests.support.rules import RULES_GUEST_ACCOUNTS
 
 
 @pytest.mark.parametrize(("rules", "differences"), [(RULES_ADJUSTMENTS, [-45000, 0]), (RULES_GUEST_ACCOUNTS, [0, 0])])

@@ -5,8 +5,9 @@ import pytest
 from mesh.core.kinds import Kind
 from mesh.payments.device.closing import CONFIRMATIONS_MAX
 from mesh.payments.entries.night_mark import NightEvent, SignOffType
-from mesh.payments.entries.rules import RULES_LATEST, RULES_NIGHTS
+from mesh.payments.entries.rules import RULES_LATEST
 from tests.support.night.event import Bar, Event
+from tests.support.rules import RULES_NIGHTS
 
 
 def closed_night(rules=RULES_LATEST):

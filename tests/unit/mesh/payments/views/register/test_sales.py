@@ -13,24 +13,20 @@ from mesh.core.chain import parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.payment_methods import PaymentMethod
-from mesh.payments.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
+from mesh.payments.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender, decode_sale
 from mesh.payments.entries.till import ClosingTotals, TillAction, TillBody
 from mesh.payments.formats.currency import Currency
 from mesh.payments.storage.stored_state import open_stored_state
 from mesh.payments.views.config.automerge_document import (
     make_initial_change,
 )
-from mesh.payments.views.register.sales import (
-    DaySales,
-    group_sales,
-    sales_by_day,
-    split_by_method,
-    spreadsheet_rows,
-)
+from mesh.payments.views.register.day import business_days
+from mesh.payments.views.register.sales import COLUMNS, group_postings, sales_rows
 from mesh.payments.views.register.vat import net_amounts
 from mesh.payments.views.reports.journals import JournalSource, UnknownRegister, build_journals
-from mesh.payments.views.sales.allocation import allocate_tenders
+from mesh.payments.views.sales.allocation import allocate_tenders, split_lines
 from mesh.payments.views.sales.log_order import money_logs
+from mesh.payments.views.sales.postings import sale_postings
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from tests.support.devices.replicas import put
 from tests.support.factory import LogWriter, Venue
@@ -45,11 +41,14 @@ def name_of(catalogue: bytes, number: int) -> str:
     return {1: "=cmd|' /C calc'!A0", 2: "Cup"}.get(number, "")
 
 
+def group_sales(sales):
+    return group_postings({HOUR: Counter(posting for sale in sales for posting in sale_postings(sale))}, name_of)
+
+
 def test_the_worked_z_report_comes_out_by_product_vat_and_tender() -> None:
     register, day = worked_example()
-    (item,) = sales_by_day(register.entries)
-    table = list(spreadsheet_rows([("+Bar", item)], name_of, lambda time_ms: HOUR, EUR))
-    cells = [dict(zip(table[0], map(str, row), strict=True)) for row in table[1:]]
+    totals = group_sales(decode_sale(entry.body) for entry in register.entries if entry.kind == Kind.SALE)
+    cells = [dict(zip(COLUMNS, map(str, row), strict=True)) for row in sales_rows("+Bar", None, totals, EUR)]
     assert {row["product"] for row in cells} == {"'=cmd|' /C calc'!A0"} and {row["register"] for row in cells} == {
         "'+Bar"
     }
@@ -84,8 +83,7 @@ def test_split_by_method_preserves_line_and_tender_totals() -> None:
         kinds = rng.sample([PaymentMethod.CASH, PaymentMethod.CARD, PaymentMethod.WRISTBAND], rng.randint(1, 3))
         amounts = [rng.randint(-300, 900) for _ in kinds[1:]]
         amounts = [sum(gross) - sum(amounts), *amounts]
-        tenders = tuple(Tender(kind, amount, b"") for kind, amount in zip(kinds, amounts, strict=True))
-        found = list(split_by_method(SaleBody(1, bytes(16), Order(b"", 0, 0, 0, lines), tenders)))
+        found = list(split_lines(lines, list(zip(kinds, amounts, strict=True))))
         by_line, by_tender = Counter[int](), Counter[PaymentMethod]()
         for line, kind, (quantity, amount, net_minor) in found:
             at = next(number for number, item in enumerate(lines) if item is line)
@@ -98,7 +96,7 @@ def test_split_by_method_preserves_line_and_tender_totals() -> None:
 
 def test_order_that_was_given_away_is_counted() -> None:
     given = OrderLine(LineKind.GOODS, 1, 2, 650, 1300, DiscountReason.GIFT, 2000, 0, 0)
-    found = group_sales([(0, SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (given,)), ()))], name_of, lambda time_ms: HOUR)
+    found = group_sales([SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (given,)), ())])
     ((place, item),) = found.items()
     assert (place.tender, item.quantity, item.gross_minor) == (PaymentMethod.GIVEN, 2, 0)
     assert allocate_tenders([5, 5], [10]) == [[5], [5]]
@@ -107,8 +105,8 @@ def test_order_that_was_given_away_is_counted() -> None:
 def test_close_that_signed_something_else_does_not_tie_out() -> None:
     register, _ = worked_example()
     register.record_action(TillAction.CLOSE, 8250, closing=ClosingTotals(1, 406, 412, 8300, 4611, 6674))
-    (item,) = sales_by_day(register.entries)
-    assert isinstance(item, DaySales) and not item.ties_out
+    day, signed = next(business_days(register.entries))
+    assert signed is not None and not day.ties_out(signed)
 
 
 def test_log_order_survives_more_restarts_than_known_heads() -> None:
@@ -141,8 +139,8 @@ def test_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, mi
             number, number.to_bytes(16), Order(b"", 0, 0, 0, (line,)), (Tender(PaymentMethod.CASH, 100, b""),)
         )
         log.append(Kind.SALE, sale.encode())
-    (item,) = sales_by_day(map(decode_entry, log.entries[1:]))
-    log.append(Kind.TILL, TillBody(TillAction.CLOSE, 0, 1400, closing=item.day.closing).encode())
+    ((day, _),) = business_days(map(decode_entry, log.entries[1:]))
+    log.append(Kind.TILL, TillBody(TillAction.CLOSE, 0, 1400, closing=day.closing).encode())
     directory = other.write_directory(tmp_path / "bar-b")
     store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS)
     with store.transaction():

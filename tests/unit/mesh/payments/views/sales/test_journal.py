@@ -15,8 +15,8 @@ from mesh.payments.entries.supplement import Supplement, decode_supplement
 from mesh.payments.entries.till import TillAction
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.register.day import BusinessDay, CashierTotal, add_entry, business_days
-from mesh.payments.views.register.sales import split_by_method
 from mesh.payments.views.register.z_report import ReportHeading, z_report_fields, z_report_lines
+from mesh.payments.views.sales.allocation import split_lines
 from mesh.payments.views.sales.journal import Journal, Shift, fields_of, post_shifts
 from tests.support.factory import Venue, Wristband
 from tests.support.register.money_log import RegisterLog, by_tap, cash, line
@@ -235,7 +235,8 @@ def test_vat_includes_taxed_deposits_and_excludes_untaxed_lines(bar):
 def test_voucher_is_allocated_to_goods(bar, order):
     tenders = [Tender(PaymentMethod.VOUCHER, 500, b"1"), cash(200)][::order]
     sale = bar.sell([line(500), line(200, kind=LineKind.CUP_OUT)], *tenders)
-    assert [(item.kind, method) for item, method, _ in split_by_method(sale)] == [
+    shares = split_lines(sale.order.lines, [(tender.kind, tender.amount_minor) for tender in sale.tenders])
+    assert [(item.kind, method) for item, method, _ in shares] == [
         (LineKind.GOODS, PaymentMethod.VOUCHER),
         (LineKind.CUP_OUT, PaymentMethod.CASH),
     ]

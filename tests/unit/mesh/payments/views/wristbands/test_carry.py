@@ -13,7 +13,7 @@ from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.bank_payout import ReversalReason
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.manager_adjustment import Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.losses import LossReason, explain_losses
 from mesh.payments.views.wristbands.movements import account_history
@@ -25,6 +25,7 @@ from tests.support.histories.adjustments import adjust, fill
 from tests.support.histories.clone_case import VENUE, uploads
 from tests.support.histories.disputes import BROKEN
 from tests.support.histories.replacement import ReplacementScene
+from tests.support.rules import RULES_GUEST_ACCOUNTS
 from tests.support.settlement.stores import SqliteLedgers
 
 

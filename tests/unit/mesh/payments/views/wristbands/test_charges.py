@@ -4,7 +4,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.resolution import CannotResolve
@@ -13,6 +13,7 @@ from tests.support.histories.adjustments import fill
 from tests.support.histories.clone_case import VENUE
 from tests.support.histories.disputes import BROKEN
 from tests.support.histories.replacement import ReplacementScene as Scene
+from tests.support.rules import RULES_GUEST_ACCOUNTS
 
 
 def test_only_purchases_from_before_the_replacement_are_held_back_and_charged():

@@ -6,7 +6,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.entries.case_decision import BadCaseDecision, CaseAction, decode_case_decision
-from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_CORROBORATION, RULES_DECISIONS
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.night.cases import cases_section
@@ -16,6 +16,7 @@ from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.resolution import CannotResolve, draft_decision
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import BARS, MANAGERS, TILL, VENUE, ClonedWristband
+from tests.support.rules import RULES_CORROBORATION
 
 UNBLOCK, CREDIT, WRITE_OFF = CaseAction.UNBLOCK, CaseAction.CREDIT, CaseAction.WRITE_OFF
 

@@ -8,7 +8,6 @@ from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.chain import validate_batch
 from mesh.core.kinds import Kind, Operation
-from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, Verdict
@@ -22,6 +21,7 @@ from reader.tap.venue_views import VenueViews
 from tests.support.factory import Wristband
 from tests.support.histories.clone_case import VENUE, ClonedWristband, uploads
 from tests.support.histories.payouts import PayingOffice
+from tests.support.rules import RULES_DEPOSIT_RETURNS
 
 
 class Scene(PayingOffice, ClonedWristband):
