@@ -227,7 +227,6 @@ def _summarise(text: str, samples: Sequence[CloneSample]) -> VariantResult:
         every_reader_s=Quantiles.of(sample.every_reader_s for sample in samples),
         spent_minor=Quantiles.of(sample.spent_minor for sample in samples),
         to_gateway_s=Quantiles.of(sample.settled_s for sample in samples),
-        # Unlike `sum`, `fmean` rounds identically in Python 3.11 and 3.12.
         every_reader_mean_s=fmean(min(sample.every_reader_s, PLAN_HORIZON_S) for sample in samples),
         to_gateway_mean_s=fmean(min(sample.settled_s, PLAN_HORIZON_S) for sample in samples),
     )

@@ -140,5 +140,4 @@ def money_figures(plan: VenuePlan, samples: Sequence[CloneSample]) -> MoneyFigur
 
 def _in_transit_fraction(delays_s: Iterable[float]) -> float:
     """Apply Little's law: at a steady rate, E[min(delay, window)] / window of the window's revenue is in transit."""
-    # Unlike `sum`, `fmean` rounds identically in Python 3.11 and 3.12.
     return fmean(min(delay_s, WINDOW_S) / WINDOW_S for delay_s in delays_s)

@@ -12,7 +12,7 @@ _STATX_BTIME: Final = 0x800
 _AT_FDCWD: Final = -100
 _STATX_BYTES: Final = 256
 _STATX: Final = struct.Struct("=I76xQI")
-"""In `struct statx` (statx(2)): the mask, and the seconds and nanoseconds of a birth time, which Python 3.12 lacks."""
+"""In `struct statx` (statx(2)): the mask, and the seconds and nanoseconds of a birth time, which `os.stat` lacks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,8 +30,8 @@ def identify_file(path: Path) -> FileIdentity:
         status = path.stat()
     except OSError:
         return FileIdentity("0-0", is_unique=False)
-    # Before Python 3.12, Windows has the birth time in `st_ctime`. On both systems, a copy can keep it.
-    birth_s = max(0, int(getattr(status, "st_birthtime", status.st_ctime if sys.platform == "win32" else 0)))
+    # Windows and macOS have a birth time, but a copy can keep it.
+    birth_s = max(0, int(getattr(status, "st_birthtime", 0)))
     return FileIdentity(f"{birth_s}-{status.st_ino}", is_unique=bool(birth_s and status.st_ino))
 
 

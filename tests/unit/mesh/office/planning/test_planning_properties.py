@@ -171,7 +171,7 @@ plan = read_plan("example", EXAMPLE.encode()).draft.plan()
 print(json.dumps(as_json(analyse_plan(plan, 7, 200))))
 """
 _DIGEST: Final = "5ad3ab93261a3f51221b0176ef508817d3a02dc2f96ed4937c13927b7e1eb65d"
-"""SHA-256 of the figures of the example's seed 7; the same on Python 3.11 and 3.12."""
+"""SHA-256 of the figures of the example's seed 7."""
 
 
 @pytest.mark.parametrize("hash_seed", ["0", "4242"])

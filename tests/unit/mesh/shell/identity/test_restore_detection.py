@@ -58,7 +58,6 @@ def test_moving_to_a_file_system_with_birth_times_is_a_restore(key, monkeypatch)
     [
         ("darwin", {"st_birthtime": 99.5, "st_ctime": 200.0}, FileIdentity("99-7", is_unique=True)),
         ("win32", {"st_birthtime": 99.5, "st_ctime": 200.0}, FileIdentity("99-7", is_unique=True)),
-        ("win32", {"st_ctime": 99.5}, FileIdentity("99-7", is_unique=True)),
         ("linux", {"st_ctime": 200.0}, FileIdentity("0-7", is_unique=False)),
     ],
 )
