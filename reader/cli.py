@@ -175,24 +175,24 @@ def open_command(
 
 
 @reader.command("texts")
-@click.option("--po", "as_po", is_flag=True, help="Print a gettext PO file instead of TOML.")
-@click.option("--from", "source", metavar="FILE", help="Fill in the translations of this file. Implies --po.")
-def print_texts(as_po: bool, source: str | None) -> None:
-    """Print a translation template with all texts for staff and guests.
+@click.option("--po", is_flag=True, expose_value=False, help="Print a gettext PO file, which is the default.")
+@click.option("--from", "source", metavar="FILE", help="Fill in the translations of this file.")
+def print_texts(source: str | None) -> None:
+    """Print a gettext PO file with all texts for staff and guests.
 
     \b
     Examples:
-      tapmesh reader texts --po > de.po
+      tapmesh reader texts > de.po
       tapmesh reader texts --from de > own.po
       tapmesh reader texts --from german.toml > de.po
       tapmesh reader run --texts de.po ...
 
     Untranslated texts are shown in English.
     """
-    from reader.display.translation import ENGLISH, export_po, load_translator, toml_template  # noqa: PLC0415
+    from reader.display.translation import ENGLISH, export_po, load_translator  # noqa: PLC0415
 
     translator = ENGLISH if source is None else load_translator(source, Path())
-    click.echo(export_po(translator) if as_po or source else toml_template(), nl=False)
+    click.echo(export_po(translator), nl=False)
 
 
 @reader.command()

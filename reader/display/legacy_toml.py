@@ -20,9 +20,6 @@ from reader.display.reworded import fits, match_form, original_wording, previous
 
 _PLACEHOLDER: Final = re.compile(r"\{\w+\}")
 _NUMBERED: Final = re.compile(r"\{[0-9]+\}")
-_HEADER: Final = (
-    "# English = translation. {0}, {1} are values, and may change places. An empty translation stays English."
-)
 
 
 def parse(text: str, message_ids: Iterable[str]) -> dict[str, str]:
@@ -45,12 +42,6 @@ def parse(text: str, message_ids: Iterable[str]) -> dict[str, str]:
             raise ValueError(f"line {number}: {error}") from error
     converted = {english: _convert_message(english, table) for english in message_ids}
     return {english: translated for english, translated in converted.items() if translated}
-
-
-def template(message_ids: Iterable[str]) -> str:
-    """Return a TOML file with every key and no translations."""
-    keys = dict.fromkeys(key_of(sentence) for english in message_ids for sentence in split_sentences(english))
-    return "\n".join([_HEADER, *(f'{json.dumps(key, ensure_ascii=False)} = ""' for key in keys)]) + "\n"
 
 
 def key_of(sentence: str) -> str:

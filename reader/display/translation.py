@@ -85,10 +85,6 @@ def message_ids() -> list[str]:
     return [str(message.id) for message in _read_template() if message.id]
 
 
-def toml_template() -> str:
-    return legacy_toml.template(message_ids())
-
-
 def export_po(translator: Translator = ENGLISH) -> str:
     """Return a PO file with every current message, filled in as far as `translator` has translations."""
     from babel.messages.pofile import write_po  # noqa: PLC0415

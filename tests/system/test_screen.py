@@ -18,7 +18,7 @@ import trio
 from mesh.core.kinds import Kind
 from mesh.payments.entries.sale import decode_sale
 from mesh.payments.entries.tap_body import decode_tap
-from reader.display.translation import toml_template
+from reader.display.translation import export_po
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
 from tests.support.deadline import DEADLINE_S
@@ -372,11 +372,9 @@ def test_page_speaks_the_venues_language_and_standard_output_english(
     device: Path, field: NfcField, tmp_path: Path
 ) -> None:
     printed = run(READER, "texts")
-    assert printed.stdout == toml_template()
+    assert printed.stdout == export_po()
     file, wrong = tmp_path / "german.toml", tmp_path / "wrong.toml"
-    file.write_text(
-        printed.stdout.replace(f'"{Headline.READY}" = ""', f'"{Headline.READY}" = "BEREIT"'), encoding="utf-8"
-    )
+    file.write_text(f'"{Headline.READY}" = "BEREIT"\n', encoding="utf-8")
     wrong.write_text('"Serve {0}." = "Ausgeben."\n', encoding="utf-8")
     refused = run(READER, "run", "--dir", device, "--device", "none", "--texts", wrong, *NETWORK_OPTIONS)
     assert refused.returncode != 0 and "line 1: {0} is missing" in unwrap(refused.stderr)

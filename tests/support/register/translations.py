@@ -2,11 +2,12 @@
 
 import json
 import re
-import tomllib
 from functools import cache
 from typing import Final
 
 from reader.display import translation
+from reader.display.legacy_toml import key_of
+from reader.display.reworded import split_sentences
 from tests.support.paths import TREE
 
 GERMAN: Final = TREE / "deploy" / "texts"
@@ -19,7 +20,8 @@ def pseudo_translate(template: str) -> str:
 
 @cache
 def foreign() -> translation.Translator:
-    rows = (f'{json.dumps(key)} = "{pseudo_translate(key)}"' for key in tomllib.loads(translation.toml_template()))
+    keys = dict.fromkeys(key_of(one) for english in translation.message_ids() for one in split_sentences(english))
+    rows = (f'{json.dumps(key)} = "{pseudo_translate(key)}"' for key in keys)
     return translation.parse_translation("\n".join(rows), "pseudo.toml")
 
 
