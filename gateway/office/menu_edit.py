@@ -15,12 +15,13 @@ from dataclasses import dataclass
 from typing import Final
 
 from gateway.office.form_data import FormData
-from gateway.office.list_edit import describe_conflict, time_column
+from gateway.office.person_edit import describe_conflict
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
 from mesh.office.list_table import ListTable, price_table
 from mesh.office.spreadsheets.grid import quoted
-from mesh.payments.entries.catalogue import Catalogue
+from mesh.office.spreadsheets.values import parse_time_range
+from mesh.payments.entries.catalogue import Catalogue, time_heading
 from mesh.payments.formats.currency import Currency
 
 type Cells = Mapping[str, str]
@@ -98,7 +99,7 @@ class MenuEdit:
         return {new: old for new, old in names if new.casefold() != old.casefold()}
 
     def apply(self, current: ListTable, warn: Callable[[str], None]) -> ListTable:
-        heading = time_column(self.hours) if any(row.new_price for row in self.rows) else ""
+        heading = _time_column(self.hours) if any(row.new_price for row in self.rows) else ""
         merged: list[tuple[int | None, Cells]] = []  # With each row's index in `current`.
         untouched = dict(enumerate(_as_shown(current).rows))
         for position, row in enumerate(self.rows, 1):
@@ -141,6 +142,13 @@ def _read_row(value: object, shown: ListTable) -> MenuRow:
             *cells, new_price = (plain_name(str(text)) for text in texts)
             return MenuRow(origin, dict(zip(shown.columns, cells, strict=True)), new_price, is_removed)
     raise ValueError("malformed row")
+
+
+def _time_column(typed: str) -> str:
+    with suppress(ValueError):
+        if span := parse_time_range(typed):
+            return time_heading(span)
+    raise LocalError("a time-based price needs a time range like 17:00-18:30, and a price. Nothing was published")
 
 
 def _require_cells(cells: Cells, position: int) -> None:

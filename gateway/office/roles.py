@@ -34,7 +34,7 @@ SHARED_ROUTES: Final = {
         *("POST /wristbands/block", "GET /job"),
     },
     OfficeRole.MANAGER: {
-        *("GET /lists/product", "POST /lists/product", "POST /lists/prices", "POST /lists/stock"),
+        *("POST /lists/prices", "POST /lists/stock"),
         *("POST /lists/menu", "POST /lists/sold-out"),
         *("GET /lists/delivery", "POST /lists/delivery", "GET /lists/count", "POST /lists/count"),
         *("GET /lists/person", "POST /lists/person", "POST /lists/staff", "GET /lists/staff.csv"),

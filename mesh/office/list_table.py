@@ -3,10 +3,8 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
 
 from mesh.core.device_name import plain_name
-from mesh.core.text import format_list
 from mesh.errors import LocalError
 from mesh.office.spreadsheets.escaping import escape_name
 from mesh.office.spreadsheets.grid import Grid, quoted
@@ -20,10 +18,6 @@ from mesh.payments.entries.staff import StaffList
 from mesh.payments.formats.csv_export import NumberCell, format_csv
 from mesh.payments.formats.currency import Currency
 
-_PRODUCTS_NAMED_MAX: Final = 5
-KEY_SEPARATOR: Final = "\N{NO-BREAK SPACE}"
-"""No name contains it."""
-
 
 @dataclass(frozen=True, slots=True)
 class ListTable:
@@ -35,14 +29,14 @@ class ListTable:
     """The case-folded names of all returnable products, if the operator has stated them. A file cannot."""
 
     def find(self, name: str) -> Mapping[str, str] | None:
-        return next((row for row, key in zip(self.rows, self.keys(), strict=True) if key == name), None)
+        return next((row for row in self.rows if row.get(self.columns[0]) == name), None)
 
-    def keys(self) -> Iterator[str]:
+    def _labels(self) -> Iterator[str]:
         """Yield what identifies each row: its name, followed by its bars if an earlier row has that name."""
         seen = set[str]()
         for row in self.rows:
             name = row.get(self.columns[0], "")
-            yield f"{name}{KEY_SEPARATOR}({row.get('bars') or 'all bars'})" if name in seen else name
+            yield f"{name} ({row.get('bars') or 'all bars'})" if name in seen else name
             seen.add(name)
 
     def with_columns(self, wanted: Iterable[str]) -> ListTable:
@@ -55,20 +49,17 @@ class ListTable:
         return ListTable(columns, self.rows)
 
     def with_row(self, name: str, cells: Mapping[str, str]) -> ListTable:
-        """Change some cells of a row, or append a row if `name` is empty. Deposits follow a renamed product."""
+        """Change some cells of a row, or append a row if `name` is empty."""
         columns = self.with_columns(cells).columns
         if not name:
             return ListTable(columns, [*self.rows, cells])
-        old, new_name = self._require(name), cells.get(columns[0], name)
-        rows = [{**row, **cells} if row is old else row for row in self.rows]
-        return ListTable(columns, [{**row, "deposit": new_name} if row.get("deposit") == name else row for row in rows])
+        old = self._require(name)
+        return ListTable(columns, [{**row, **cells} if row is old else row for row in self.rows])
 
     def without_row(self, name: str) -> ListTable:
         old = self._require(name)
         if not (rows := [row for row in self.rows if row is not old]):
             raise LocalError(f"a list cannot be empty, so {quoted(name)} was not removed. Add a replacement first")
-        if products := format_list([row["product"] for row in rows if row.get("deposit") == name], _PRODUCTS_NAMED_MAX):
-            raise LocalError(f"{quoted(name)} was not removed, because it is the deposit of {products}")
         return ListTable(self.columns, rows)
 
     def encode(self, *, decimal_comma: bool = False) -> bytes:
@@ -77,7 +68,7 @@ class ListTable:
 
     def grid(self) -> Grid:
         """Return input for a parser, whose messages then cite names instead of line numbers."""
-        labels = ["the list", *(quoted(key.replace(KEY_SEPARATOR, " ")) for key in self.keys())]
+        labels = ["the list", *map(quoted, self._labels())]
         return Grid(list(enumerate(self._cells(), 1)), labels=dict(enumerate(labels, 1)))
 
     def _cells(self) -> list[list[str]]:

@@ -13,6 +13,7 @@ from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.service.night import open_holdings
 from tests.support.devices.office import add_to_registry
 from tests.support.devices.replicas import store_logs
+from tests.support.menu import MenuTable
 from tests.support.office import running_office
 from tests.support.register.money_log import line
 from tests.support.settlement.trader_event import CASH, Stall, TraderEvent
@@ -55,19 +56,22 @@ def random_names(seed):
 
 def enter(browser, kind, name):
     """Submit a name of this kind, and return True if the office accepts it."""
+    result = MenuTable(browser).add(name, "4.35").preview() if kind == "product" else submit_form(browser, kind, name)
+    if "/confirm" in dict(result.forms):
+        result = browser.confirm(result)
+    assert result.status < 500, (kind, name)
+    return 'role="alert"' not in result.html
+
+
+def submit_form(browser, kind, name):
     action, fields = {
         "zone": ("/settings/zones", {"zone": name}),
         "bar": ("/devices/bars", {"name": name, "new": "on"}),
         "device": ("/devices/add", {"name": name, "kind": "both", "zone": browser.office.config.zones[0]}),
         "trader": ("/traders/assign", {"trader": name, "bar": "Bar A"}),
-        "product": ("/lists/product", {"product": name, "price": "4.35", "was:product": "", "was:price": ""}),
     }[kind]
     token = browser.get("/settings").fields("/settings/zones")["_token"]
-    result = browser.post(action, {"_token": token, "_page": "/settings", **fields})
-    if "/confirm" in dict(result.forms):
-        result = browser.confirm(result)
-    assert result.status < 500, (kind, name)
-    return 'role="alert"' not in result.html
+    return browser.post(action, {"_token": token, "_page": "/settings", **fields})
 
 
 def sell(event, names):

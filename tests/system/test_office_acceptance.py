@@ -90,7 +90,7 @@ def test_pages_of_a_new_event(tmp_path, user):
         findings += inspect(user, office, ["/create"])
         office.submit(office.get("/"), "/create", name="Riverside", keep_ledger=None, be_register=None)
         office.get("/sales")
-        findings += inspect(user, office, [*TABS, "/lists/product", "/lists/person"])
+        findings += inspect(user, office, [*TABS, "/lists/person"])
         user.go(f"{form_for('/lock')} button")
         user.see_element(LOCKED)
         findings += inspect_page(user.tab)

@@ -65,13 +65,13 @@ def test_page_warns_while_its_office_is_stopped_and_recovers_after_the_restart(v
 def test_restart_does_not_discard_what_was_typed(venue, browser):
     with running_office(venue) as office:
         user = sign_in(browser, office)
-        visit(user, f"{office.origin}/lists/product", "[name=product]")
-        user.fill("/lists/product", product="Beer")
+        visit(user, f"{office.origin}/lists/person", "[name=name]")
+        user.fill("/lists/person", name="Ann")
     with running_office(venue, port=urlsplit(office.origin).port) as restarted:
         sign_in(browser, restarted)
         user.tab.call("Page.bringToFront")
         see_outage(user, "Reload this page before you use its forms")
-        assert user.tab.run("document.querySelector('[name=product]').value") == "Beer"
+        assert user.tab.run("document.querySelector('[name=name]').value") == "Ann"
 
 
 def test_price_table_says_that_it_is_outdated_and_keeps_what_was_typed(venue, browser):

@@ -67,9 +67,10 @@ def test_help_desk_answers_while_a_manager_changes_a_price_and_the_laptop_backs_
         program, laptop = start()
         desk.pair(laptop, "Hana", "help_desk")
         manager.pair(laptop, "Mia", "manager")
-        manager.visit("/lists/product?name=Beer 0.4")
-        manager.sees_element(form_for("/lists/product"))
-        manager.submit("/lists/product", price="4.80")
+        manager.visit("/lists")
+        manager.sees_element(form_for("/lists/menu"))
+        manager.page.run("""document.querySelector('[aria-label="Price (EUR), Beer 0.4"]').value = '4.80'""")
+        manager.do("document.getElementById('preview-prices').click()")
         manager.sees_element(f"{form_for('/confirm')} button")
 
         form = laptop.get("/backup").fields("/backup/full") | {"no_ledger": "on"}
@@ -104,7 +105,7 @@ def test_pages_fit_a_phone_and_are_accessible(tmp_path, require_program, role):
         pages = {
             "viewer": ["/overview", *sales, "/lists", "/devices", "/devices/bars", *details],
             "help_desk": ["/overview", *searches, "/cases", f"/cases/show?case={event.cloned_number}"],
-            "manager": ["/lists", "/lists/product", "/changes"],
+            "manager": ["/lists", "/lists/person", "/changes"],
         }
         phone = Phone(browser)
         phone.visit(laptop.office.sharing.url)

@@ -11,9 +11,9 @@ import trio
 from gateway.office.confirmations import list_versions
 from gateway.office.form_data import FormData
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
-from gateway.office.list_edit import ListEdit
 from gateway.office.list_preview import Notes, confirm_list, sales_counter
 from gateway.office.menu_edit import MenuEdit, editable_table
+from gateway.office.person_edit import PersonEdit
 from gateway.office.stock_levels import stock_levels
 from gateway.office.text.lists import (
     chip_price_lines,
@@ -37,7 +37,6 @@ from mesh.office.list_import import (
 )
 from mesh.office.list_table import ListTable, price_table, staff_table
 from mesh.office.sold_out import describe_product, set_sold_out, sold_out_products, sold_out_warnings
-from mesh.office.spreadsheets.prices import COLUMNS
 from mesh.office.state import load_office
 from mesh.office.voucher_batches import batch_ids, load_batch
 from mesh.payments.entries.catalogue import Catalogue, Product
@@ -162,25 +161,12 @@ def download_prices(visit: Visit) -> Download:
     return _download(visit, "prices.csv", table)
 
 
-@routes.page("/lists/product")
-def product_form(visit: Visit) -> Page:
-    with visit.replica() as replica:
-        catalogue = replica.holdings.views.catalogue.current()
-    table = price_table(catalogue, replica.config.currency)
-    return _row_form(visit, table, noun="product", version=_version(catalogue), hours=table.columns[len(COLUMNS) :])
-
-
-@routes.action("/lists/product", "Checking the price list")
-def edit_product(form: Submission) -> Done:
-    return _publish_prices(form, ListEdit.read(form))
-
-
 @routes.action("/lists/prices", "Checking the price list")
 def publish_prices(form: Submission) -> Done:
     return _publish_prices(form, form.upload("list", csv_bytes_max=PRICES_CSV_BYTES_MAX))
 
 
-def _publish_prices(form: Submission, change: bytes | ListEdit | MenuEdit) -> Done:
+def _publish_prices(form: Submission, change: bytes | MenuEdit) -> Done:
     notes, renames = Notes(), {} if isinstance(change, bytes) else change.renames
     edit_warnings = [_PRODUCT_RENAMED] if renames else []
     source = change if isinstance(change, bytes) else partial(change.apply, warn=edit_warnings.append)
@@ -224,13 +210,15 @@ def download_staff(visit: Visit) -> Download:
 def person_form(visit: Visit) -> Page:
     with visit.replica() as replica:
         staff = replica.holdings.views.staff.current()
-    return _row_form(visit, staff_table(staff), noun="person", version=_version(staff), suggests_supervisor=not staff)
+    name = visit.query.get("name", "")
+    row = staff_table(staff).find(name) or {}
+    return Page("person.html", name=name, row=row, version=_version(staff), suggests_supervisor=not staff)
 
 
 @routes.action("/lists/person", "Checking the staff list")
 def edit_person(form: Submission) -> Done | Page:
-    edit = ListEdit.read(form)
-    warnings = [_PERSON_RENAMED] if edit.renames else []
+    edit = PersonEdit.read(form)
+    warnings = [_PERSON_RENAMED] if edit.is_rename else []
     return _publish_staff(form, partial(edit.apply, warn=warnings.append), warnings)
 
 
@@ -278,8 +266,3 @@ def _version(published: Catalogue | StaffList | None) -> str:
 
 def _download(visit: Visit, name: str, table: ListTable) -> Download:
     return Download(name, "text/csv; charset=utf-8", table.encode(decimal_comma="decimal_comma" in visit.query))
-
-
-def _row_form(visit: Visit, table: ListTable, **context: object) -> Page:
-    name = visit.query.get("name", "")
-    return Page("list_row.html", name=name, row=table.find(name) or {}, **context)

@@ -41,7 +41,7 @@ _PAGES: Final = (
     *("/wristbands", "/wristbands?amount=70", "/wristbands?number={case}"),
     *("/sales/cashiers", "/sales/giveaways", "/sales/z-reports", "/sales/z-report?register={register}&z={z}"),
     *("/cases", "/cases/show?case={case}", "/lists", "/devices", "/settings"),
-    *("/lists/product", "/lists/person", "/lists/prices.csv", "/lists/staff.csv"),
+    *("/lists/person", "/lists/prices.csv", "/lists/staff.csv"),
     *("/devices?role=reader&search=1", "/devices/show?device={device}"),
     *("/closing", "/closing?night=1", "/payouts", "/traders", "/summary", "/summary/csv"),
 )

@@ -9,10 +9,11 @@ from mesh.office.settings import new_event_fields
 from mesh.office.venue import create_venue, edit_document, read_config
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.shell.identity.authority import open_authority
+from tests.support.menu import MenuTable
 from tests.support.night.closing import tapmesh
 from tests.support.office import running_office
 
-BARS, PRODUCT = "/devices/bars", "/lists/product"
+BARS = "/devices/bars"
 
 
 @pytest.fixture
@@ -78,10 +79,10 @@ def test_a_replacement_keeps_the_bar_and_follows_it_to_another_trader(venue):
 
 def test_each_row_of_a_product_is_edited_by_itself(browser):
     browser.submit(browser.get(BARS), BARS, name="Truck")
-    browser.confirm(browser.submit(browser.get(PRODUCT), PRODUCT, product="Cola", price="3"))
-    browser.confirm(browser.submit(browser.get(PRODUCT), PRODUCT, product="Cola", price="3.50", bars="truck"))
-    link = f"{PRODUCT}?name=Cola%C2%A0(Truck)"
-    preview = browser.submit(browser.get(link), PRODUCT, price="4")
+    MenuTable(browser).add("Cola", "3").publish()
+    table = MenuTable(browser, MenuTable(browser).add("Cola", "3.50", bars="truck").publish())
+    table.row("Cola", "Truck")["price"] = "4"
+    preview = table.preview()
     assert "renamed" not in preview.text and "WARNING" not in preview.text
     assert "Cola 3.00 Sold out Cola 4.00 Truck" in browser.confirm(preview).text
 

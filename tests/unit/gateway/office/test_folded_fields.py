@@ -9,7 +9,6 @@ from mesh.office.settings import new_event_fields
 from mesh.office.venue import create_venue, read_config
 from tests.support.office import running_office
 
-PRODUCT = "/lists/product"
 NOTHING_HOSTED = {"keep_ledger": None, "be_register": None}
 FOLDED = re.compile(r'<details class="fold">.*?</details>', re.DOTALL)
 
@@ -44,19 +43,6 @@ def test_currency_without_a_default_cap_asks_for_one(tmp_path):
         assert "no default in IDR" in refused.text and "cap" in asked(refused, "/create")
         browser.submit(refused, "/create", cap="800000")
     assert read_config(tmp_path / "event").per_tap_cap_minor == 800_000_00
-
-
-def test_product_needs_only_its_name_price_and_vat(browser):
-    def form(name):
-        return browser.get(f"{PRODUCT}?name={name}")
-
-    prices = b"product,price,category,17:00-18:00\nTea,2,,\nFries,4,Food,\nBeer,5,,4\n"
-    browser.confirm(browser.submit(browser.get("/lists"), "/lists/prices", list=prices))
-    assert asked(form(""), PRODUCT) == asked(form("Tea"), PRODUCT) == ["product", "price", "vat"]
-    assert {"category", "17:00-18:00"} & {*asked(form("Fries"), PRODUCT)} == {"category"}
-    assert {"category", "17:00-18:00"} & {*asked(form("Beer"), PRODUCT)} == {"17:00-18:00"}
-    refused = browser.submit(form("Tea"), PRODUCT, staff="3")
-    assert "staff price exceeds" in refused.text and "staff" in asked(refused, PRODUCT)
 
 
 def test_settings_unfold_once_they_are_set(browser):

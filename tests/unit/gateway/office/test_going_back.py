@@ -5,10 +5,11 @@ import re
 
 import pytest
 
+from tests.support.menu import MenuTable
 from tests.support.office import running_office
 from tests.support.processes.deployment import create_office
 
-PRODUCT, PERSON = "/lists/product", "/lists/person"
+PERSON = "/lists/person"
 
 
 @pytest.fixture
@@ -23,15 +24,15 @@ def go_back(browser, preview):
 
 
 def test_product_keeps_its_fields_and_a_missing_vat_rate_is_mentioned_once(browser):
-    preview = browser.submit(browser.get(PRODUCT), PRODUCT, product="Beer", price="4.50", category="Drinks")
+    preview = MenuTable(browser).add("Beer", "4.50", category="Drinks").preview()
     assert "No VAT rate for Beer" in preview.text
-    form = go_back(browser, preview)
-    assert [form.fields(PRODUCT)[name] for name in ("product", "price", "category")] == [["Beer"], ["4.50"], ["Drinks"]]
-    assert "form-error" not in form.html
-    assert "No VAT rate" not in browser.submit(form, PRODUCT, vat="19").text
+    table = MenuTable(browser, go_back(browser, preview))
+    assert [table.row("Beer")[name] for name in ("price", "category")] == ["4.50", "Drinks"]
+    assert "form-error" not in table.page.html
+    assert "No VAT rate" not in table.set("Beer", vat="19").preview().text
 
     browser.confirm(preview)
-    assert "No VAT rate" not in browser.submit(browser.get(PRODUCT), PRODUCT, product="Ale", price="5", vat="19").text
+    assert "No VAT rate" not in MenuTable(browser).add("Ale", "5", vat="19").preview().text
 
 
 def test_folded_form_is_open_again(browser):

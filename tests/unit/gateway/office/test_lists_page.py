@@ -27,7 +27,7 @@ from tests.support.menu import MenuTable
 from tests.support.office import running_office
 from tests.support.register.stock import Office, Register, cash_sale
 
-PRODUCT, PERSON = "/lists/product", "/lists/person"
+PERSON = "/lists/person"
 
 
 @pytest.fixture
@@ -56,38 +56,36 @@ def store(venue, *logs):
 def test_price_list_is_built_without_a_file(venue):
     name = "=<b>A&B+"
     with running_office(venue) as browser:
-        beer = {"product": name, "price": "6,5", "vat": "19", "deposit": "2", "hours": "5-7pm", "hours_price": "5"}
-        assert f"{name} 6.50 19" in browser.confirm(edit(browser, PRODUCT, **beer)).text
-        renamed = edit(browser, PRODUCT, "Deposit", product="Cup")
+        table = MenuTable(browser).add(name, "6,5", vat="19", deposit="2", **{"new price": "5"})
+        assert f"{name} 6.50 19" in table.publish(hours="5-7pm").text
+        renamed = MenuTable(browser).set("Deposit", product="Cup").preview()
         assert "stay under the old name" in renamed.text
-        page = browser.confirm(renamed)
-        beer, cup = MenuTable(browser, page).rows
+        beer, cup = MenuTable(browser, browser.confirm(renamed)).rows
         assert (beer["deposit"], beer["17:00-19:00"], cup["price"]) == ("Cup", "EUR 5.00", "2.00")
         assert "unchanged: 2 products" in upload_download(browser, "prices").text
-        assert f"it is the deposit of {name}" in edit(browser, PRODUCT, "Cup", remove="on").text
-        assert "already on the list" in edit(browser, PRODUCT, name, product="Cup").text
-        assert "needs a time range" in edit(browser, PRODUCT, name, hours="25-26", hours_price="1").text
+        assert f"it is the deposit of {name}" in MenuTable(browser).remove("Cup").preview().text
+        assert "needs a time range" in MenuTable(browser).set(name, **{"new price": "1"}).preview(hours="25-26").text
         for price in ("two", "variable"):
-            refused = edit(browser, PRODUCT, "Cup", price=price)
-            assert f"'Cup': '{price}' is not" in refused.text and refused.fields(PRODUCT)["price"] == [price]
-        browser.confirm(edit(browser, PRODUCT, name, remove="on"))
+            refused = MenuTable(browser).set("Cup", price=price).preview()
+            assert f"'Cup': '{price}' is not" in refused.text
+            assert MenuTable(browser, refused).row("Cup")["price"] == price
+        MenuTable(browser).remove(name).publish()
         assert f"removed: {name}" in browser.get("/changes").text
         assert name not in browser.get("/lists").text
-        assert "cannot be empty" in edit(browser, PRODUCT, "Cup", remove="on").text
+        assert "cannot be empty" in MenuTable(browser).remove("Cup").preview().text
 
 
-@pytest.mark.parametrize("path", [PRODUCT, PERSON])
-def test_request_without_any_cell_is_refused(venue, path):
+def test_request_without_any_cell_is_refused(venue):
     with running_office(venue) as browser:
-        token = browser.get(path).fields(path)["_token"]
-        assert "a name. Nothing was published" in browser.post(path, {"_token": token}).text
+        token = browser.get(PERSON).fields(PERSON)["_token"]
+        assert "a name. Nothing was published" in browser.post(PERSON, {"_token": token}).text
 
 
 def test_shorter_time_range_applies_within_a_longer_one(venue):
     publish(venue, import_prices, "product,price,10:00-14:00\nBeer,6.50,5.00\nCafé,4.00,\nTea,4.00,3.50\n".encode())
     with running_office(venue) as browser:
         for name, hours, price in (("Café", "11-12", "3"), ("Beer", "11-12", "3"), ("Tea", "10:30-11:30", "2")):
-            browser.confirm(edit(browser, PRODUCT, name, hours=hours, hours_price=price))
+            MenuTable(browser).set(name, **{"new price": price}).publish(hours=hours)
         assert re.findall(r'<tr data-origin="(\d)">', browser.get("/lists?search=cafe").html) == ["1"]
         hidden = b"product,price,22:00-02:00,00:00-01:00\nBeer,6.50,5.00,3.00\n"
         preview = browser.submit(browser.get("/lists"), "/lists/prices", list=hidden)
@@ -97,22 +95,31 @@ def test_shorter_time_range_applies_within_a_longer_one(venue):
     assert tea.price_at(11 * 60) == 200
 
 
-def test_stale_form_is_merged_visibly_and_keeps_its_input(venue):
+def test_stale_table_is_merged_visibly_and_keeps_its_input(venue):
     publish(venue, import_prices, b"product,price\nBeer,5\nFries,4\n")
     with running_office(venue) as browser:
-        stale = browser.get(f"{PRODUCT}?name=Beer")
-        browser.confirm(edit(browser, PRODUCT, "Beer", price="6", category="Drinks"))
-        preview = browser.submit(browser.submit(stale, PRODUCT, price="seven"), PRODUCT, price="7")
-        assert "changed elsewhere" in preview.text and "'price' was changed to '6.00'" in preview.text
-        browser.confirm(edit(browser, PRODUCT, "Fries", price="3"))
+        stale = MenuTable(browser)
+        MenuTable(browser).set("Beer", price="6", category="Drinks").publish()
+        preview = MenuTable(browser, stale.set("Beer", price="seven").preview()).set("Beer", price="7").preview()
+        assert "changed elsewhere" in preview.text and "'price' of Beer was changed to '6.00'" in preview.text
+        MenuTable(browser).set("Fries", price="3").publish()
         again = browser.confirm(preview)
         assert "preview was out of date" in again.text
         beer, fries = MenuTable(browser, browser.confirm(again)).rows
         assert (beer["price"], beer["category"], fries["price"]) == ("7.00", "Drinks", "3.00")
-        publish(venue, import_prices, b"product,price\nFries,4\n")
-        refused = browser.submit(stale, PRODUCT, price="8")
+
+
+def test_stale_person_form_is_merged_visibly_and_keeps_its_input(venue):
+    publish(venue, import_staff, b"name,pin\nAnna,1234\nBen,2345\n")
+    with running_office(venue) as browser:
+        stale = browser.get(f"{PERSON}?name=Anna")
+        assert "already on the list" in browser.submit(stale, PERSON, name="Ben").text
+        browser.confirm(edit(browser, PERSON, "Ben", supervisor="yes"))
+        assert "changed elsewhere" in browser.submit(stale, PERSON, new_pin="on").text
+        browser.confirm(edit(browser, PERSON, "Anna", remove="on"))
+        refused = browser.submit(stale, PERSON, supervisor="yes")
         assert "removed or renamed" in refused.text
-        assert "Beer New EUR 8.00" in browser.submit(refused, PRODUCT).text
+        assert "Anna New" in browser.submit(refused, PERSON).text
 
 
 @pytest.mark.parametrize(("importer", "data"), [(import_prices, b"price,product\n5,"), (import_staff, b"name\n")])
@@ -125,11 +132,11 @@ def test_restored_office_edits_no_list_until_it_has_synced(venue, tmp_path):
     publish(venue, import_prices, b"product,price\nBeer,5\n")
     restored = shutil.copytree(venue, tmp_path / "restored")
     with running_office(restored) as browser:
-        assert "Sync first" in edit(browser, PRODUCT, "Beer", price="6").text
+        assert "Sync first" in MenuTable(browser).set("Beer", price="6").preview().text
         assert "Sync first" in edit(browser, PERSON, name="Dora").text
         assert "has not synced" in browser.submit(browser.get("/lists"), "/lists/staff", list=b"name\nDora\n").text
         confirm_moved(restored)
-        assert "Beer 6.00" in browser.confirm(edit(browser, PRODUCT, "Beer", price="6")).text
+        assert "Beer 6.00" in MenuTable(browser).set("Beer", price="6").publish().text
 
 
 def test_staff_edits_keep_the_other_pins_and_ask_for_a_supervisor(venue):

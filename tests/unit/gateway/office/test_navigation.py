@@ -30,7 +30,7 @@ def test_each_entry_leads_to_the_first_tab_that_the_role_may_open(role, routes):
         ("/sales/cashiers", "overview", "/sales/cashiers"),
         ("/sales/z-report", "overview", "/sales/z-reports"),
         ("/cases/show", "wristbands", "/cases"),
-        ("/lists/product", "lists", "/lists"),
+        ("/lists/person", "lists", "/lists"),
     ],
 )
 def test_page_belongs_to_its_own_tab_or_its_parents(route, entry, tab):

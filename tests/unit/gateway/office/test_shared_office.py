@@ -21,6 +21,7 @@ from mesh.web.tls import server_context
 from tests.support.backends.webhook import write_certificate
 from tests.support.deadline import DEADLINE_S
 from tests.support.guest_page import IBAN, OTHER_IBAN, create_office
+from tests.support.menu import MenuTable
 from tests.support.office import JARGON, OfficeBrowser, running_office
 from tests.support.team_event import HOLDER, TICKET, UNUSED_TICKET, TeamEvent
 
@@ -34,9 +35,9 @@ VIEWER |= routes("GET", "/overview /lists /lists/prices.csv /devices /devices/ba
 HELP_DESK = (
     VIEWER | routes("GET", "/ /wristbands /cases /cases/show /backends /job") | routes("POST", "/wristbands/block")
 )
-MANAGER = HELP_DESK | routes("GET", "/lists/product /lists/person /lists/staff.csv /cases/proof /changes")
+MANAGER = HELP_DESK | routes("GET", "/lists/person /lists/staff.csv /cases/proof /changes")
 MANAGER |= routes("POST", "/wristbands/unblock /wristbands/release")
-MANAGER |= routes("POST", "/lists/product /lists/prices /lists/person /lists/staff /lists/stock")
+MANAGER |= routes("POST", "/lists/prices /lists/person /lists/staff /lists/stock")
 MANAGER |= routes("POST", "/lists/menu /lists/sold-out /lists/delivery /lists/count")
 MANAGER |= routes("GET", "/lists/delivery /lists/count")
 MANAGER |= routes("POST", "/cases/resolve /cases/charge /wristbands/refund /backends/retry /backends/remove /confirm")
@@ -270,7 +271,7 @@ def test_slow_page_holds_up_none_that_needs_only_the_report(laptop, team):
 def test_backup_does_not_hold_up_a_manager(laptop, team, monkeypatch):
     manager = team["manager"]
     with long_job(laptop, monkeypatch, "/backup/full"):
-        preview = manager.submit(manager.get("/lists/product"), "/lists/product", product="Tea", price="2.20")
+        preview = MenuTable(manager).add("Tea", "2.20").preview()
         assert "Tea 2.20" in manager.confirm(preview).text
 
 
