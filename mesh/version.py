@@ -3,9 +3,6 @@
 from importlib.metadata import PackageNotFoundError, version
 from typing import Final
 
-SERIES: Final = "0.8"
-"""The name of this release, with which its versions begin."""
-
 
 def _installed_version() -> str:
     try:

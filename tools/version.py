@@ -14,7 +14,7 @@ from email.parser import HeaderParser
 from pathlib import Path
 from typing import Final
 
-SERIES: Final[str] = runpy.run_path(str(Path(__file__).parents[1] / "mesh" / "version.py"))["SERIES"]
+SERIES: Final[str] = runpy.run_path(str(Path(__file__).parents[1] / "mesh/core/series.py"))["SERIES"]
 """Not imported, because setuptools does not put the tree on the path."""
 SOURCES: Final = ("pyproject.toml", "mesh", "reader", "gateway", "packaging", "deploy", "docs")
 ARCHIVED_COMMIT: Final = "tools/archived-commit"

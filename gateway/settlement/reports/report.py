@@ -14,6 +14,7 @@ from gateway.settlement.checkpoint import ServiceHoldings
 from gateway.settlement.register_cache import RegisterTotals, cached_totals, sum_register
 from gateway.settlement.reports.takings_report import manager_adjustment_fields, total_sales_fields
 from mesh.core.certificate import DeviceCertificate
+from mesh.core.series import SERIES
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.views.night.report_json import report_fields
@@ -22,7 +23,6 @@ from mesh.payments.views.wristbands.caps import CapViolation
 from mesh.payments.views.wristbands.losses import REASON_TEXTS
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.risk import Risk, assess_event
-from mesh.version import SERIES
 
 LISTED_MAX: Final = 1000
 """The maximum length of a report's lists of wristbands, conflicts, untrusted logs and quarantined entries."""

@@ -14,12 +14,12 @@ from typing import Final, NamedTuple
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
+from mesh.core.series import SERIES
 from mesh.errors import PeerError
 from mesh.limits import HEARTBEAT_BYTES_MAX
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_bytes_of
 from mesh.payments.entries.wristband_record import KEY_ID_BYTES
-from mesh.version import SERIES
 
 
 class Release(NamedTuple):
