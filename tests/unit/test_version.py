@@ -47,7 +47,7 @@ def repository(tmp_path, require_program):
 
 
 def test_version_names_the_time_and_hash_of_the_commit(repository):
-    assert source_version(repository) == f"0.7.20310704.93015+g{git(repository, 'rev-parse', 'HEAD')[:7]}"
+    assert source_version(repository) == f"0.8.20310704.93015+g{git(repository, 'rev-parse', 'HEAD')[:7]}"
 
 
 def test_later_commits_have_higher_versions_across_midnight_and_time_zones(repository):
@@ -79,4 +79,4 @@ def test_uncommitted_changes_sort_between_their_parent_and_their_commit(reposito
 
 def test_copy_is_dated_by_its_newest_file_on_a_machine_without_git(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
-    assert str(edit(tmp_path, "2031-07-04T00:00:07Z")) == "0.7.20310704.7+local"
+    assert str(edit(tmp_path, "2031-07-04T00:00:07Z")) == "0.8.20310704.7+local"
