@@ -65,8 +65,6 @@ class Endpoints(ABC):
         self._page = PageServer(page, catalogue)
         self._limit = ConnectionLimit(PHONES_CONNECTIONS_MAX)
         self._summaries = SummaryCache(self.summary_bytes_max)
-        self._partial_plans = 0
-        """Part of the reported state, so that a page which does not know `more` requests the next round too."""
 
     async def handle_connection(self, stream: trio.SocketStream) -> None:
         await serve_client(
@@ -118,9 +116,9 @@ class Endpoints(ABC):
         return {
             "venue": device.root.venue_id.hex(),
             "place": device.certificate.name,
-            "summaries": True,
+            "summaries": True,  # The page of 0.7 needs it until it has replaced itself.
             "page": self._page.version,
-            "state": f"{device.node.frontier.digest().hex()[:16]}.{self._partial_plans}",
+            "state": device.node.frontier.digest().hex()[:16],
         }
 
     async def _summarise(self, logs: Snapshot) -> bytes:
@@ -141,8 +139,6 @@ class Endpoints(ABC):
             request.names, list(summaries.values()), request.budget_bytes, request.is_remote, request.round_bytes
         )
         plan = await self.chunks.plan(state, inventory)
-        if plan.has_more and not summaries:
-            self._partial_plans += 1
         missing_summaries = [key for key, summary in summaries.items() if summary.text is None]
         return plan, describe_plan(plan, state.logs) | {"want_summaries": missing_summaries}
 

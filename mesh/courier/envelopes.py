@@ -1,8 +1,7 @@
 """Envelopes: hybrid encryption of a chunk under a random key, with one sealed box of that key per recipient.
 
 Envelopes are the fallback while no uncompromised bundle key is shared by all devices (:mod:`.payments.keyring`).
-An envelope looks like an ordinary encrypted chunk (a parcel) with a reserved key id, so an older device reports an
-unknown key and the phone keeps the data. Format (docs/spec/bundle.md)::
+An envelope is an encrypted chunk (a parcel) with a reserved key id. Format (docs/spec/bundle.md)::
 
     envelope = [1, zeros(16), zeros(24), bytes of [[[serial, box(80)], ...], parcel]]
 """

@@ -32,8 +32,7 @@ class Visit(NamedTuple):
 
     zone: str
     bar: str | None
-    age_ms: int | None = None
-    """None if the page is of an older release."""
+    age_ms: int
     outcome: Outcome = Outcome.SYNCED
 
 
@@ -59,10 +58,8 @@ def parse_inventory(body: bytes) -> InventoryRequest:
         inventory = json.loads(body)
         phone, names = bytes.fromhex(inventory["phone"]), inventory["names"]
         summaries = inventory.get("summaries", [])[:SUMMARIES_PER_PHONE_MAX]
-        zones = {parse_summary_id(summary["id"]): str(summary["zone"]) for summary in summaries}
-        named = (summary for summary in summaries if "place" in summary)
-        visits = [Visit(_parse_zone(summary["zone"]), str(summary["place"])) for summary in named]
-        visits += map(_parse_visit, inventory.get("visits", [])[:_VISITS_MAX])
+        zones = {parse_summary_id(summary["id"]): _parse_zone(summary["zone"]) for summary in summaries}
+        visits = [_parse_visit(visit) for visit in inventory.get("visits", [])[:_VISITS_MAX]]
         budget_bytes = inventory.get("budget", LOAD_BYTES_MAX)
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise BadParcel("the request must be a JSON object with 'phone', 'names' and optional 'summaries'") from error

@@ -22,10 +22,9 @@ from mesh.messages import _, render
 from mesh.translations import LANGUAGES, shipped_catalogue
 from mesh.version import VERSION
 from mesh.web.http import Response
-from mesh.web.pages import CONTENT_TYPES, PAGE_HEADERS, SHARED_FILES, error_response, load_files, security_policy
+from mesh.web.pages import CONTENT_TYPES, PAGE_HEADERS, error_response, security_policy
 
 _SCRIPTS: Final = ("phone_storage.js", "phone_errands.js", "phone_view.js", "phone_update.js")
-_CATALOGUE_PATH: Final = "/phone_catalogue.js"
 _CACHE_S: Final = 7 * 24 * 3600
 _LOADING: Final = _("Loading. If nothing appears, join the Wi-Fi and reload this page.")
 
@@ -35,23 +34,26 @@ class Page:
     """An application's courier page, before translation."""
 
     template: str
-    files: Mapping[str, Response]
-    """Its parts by path. Earlier releases' pages load them separately."""
-    script_names: Sequence[str]
+    style: str
+    polyfill: str
+    script: str
     connect_to: str
-
-    def read(self, *names: str) -> str:
-        # Browsers normalise line ends before they check a hash.
-        return "".join(self.files[f"/{name}"].body.decode() for name in names).replace("\r\n", "\n")
 
 
 def load_page(package: str, scripts: Sequence[str] = ("phone_status.js",), *, connect_to: str = "'self'") -> Page:
     """Load the page with `scripts` from `package`, which run before phone.js. `connect_to` is its `connect-src`."""
-    files = load_files("mesh.web", SHARED_FILES)
-    files |= load_files(__package__, {f"/{name}": name for name in (*_SCRIPTS, "phone.js", "phone.css")})
-    files |= load_files(package, {f"/{name}": name for name in scripts})
-    template = resources.files(__package__).joinpath("phone.html").read_text("utf-8")
-    return Page(template, files, (*_SCRIPTS, *scripts, "phone.js"), connect_to)
+    return Page(
+        template=_read(__package__, "phone.html"),
+        style=_read("mesh.web", "look.css") + _read(__package__, "phone.css"),
+        polyfill=_read("mesh.web", "container_units.js"),
+        script=_read(__package__, *_SCRIPTS) + _read(package, *scripts) + _read(__package__, "phone.js"),
+        connect_to=connect_to,
+    )
+
+
+def _read(package: str, *names: str) -> str:
+    """Join these files. Text mode normalises their line ends, as browsers do before they check a hash."""
+    return "".join(resources.files(package).joinpath(name).read_text("utf-8") for name in names)
 
 
 class PageServer:
@@ -59,26 +61,21 @@ class PageServer:
 
     def __init__(self, page: Page, own_catalogue: Mapping[str, str]) -> None:
         self._page = page
-        self._script = page.read(*page.script_names)
-        self._message_ids = [str(_LOADING), *re.findall(r'\b_\("([^"]+)"', self._script)]
+        self._message_ids = [str(_LOADING), *re.findall(r'\b_\("([^"]+)"', page.script)]
         self._own_catalogue = self._select(own_catalogue)
         self._parsing = trio.CapacityLimiter(1)
-        source = page.template.encode() + b"".join(file.body for file in page.files.values())
+        source = (page.template + page.style + page.polyfill + page.script).encode()
         self.version = f"{VERSION.partition('+')[0]}+{hashlib.sha256(source).hexdigest()[:16]}"
         """Excludes translations, so that devices with different languages do not replace each other's page."""
 
     async def respond(self, path: str, accept_language: str) -> Response:
-        if path == "/":
-            return self._assemble(*await self._choose_catalogue(accept_language))
-        if path == _CATALOGUE_PATH:
-            script = _catalogue_script(*await self._choose_catalogue(accept_language))
-            return Response(HTTPStatus.OK, CONTENT_TYPES[".js"], script.encode(), headers=PAGE_HEADERS)
-        return self._page.files.get(path) or error_response(HTTPStatus.NOT_FOUND, "page not found")
+        if path != "/":
+            return error_response(HTTPStatus.NOT_FOUND, "page not found")
+        return self._assemble(*await self._choose_catalogue(accept_language))
 
     def _assemble(self, language: str, catalogue: Mapping[str, str]) -> Response:
-        style = self._page.read("look.css", "phone.css")
-        polyfill = self._page.read("container_units.js")
-        script = f'"use strict";\n{_catalogue_script(language, catalogue)}{self._script}'
+        style, polyfill = self._page.style, self._page.polyfill
+        script = f'"use strict";\n{_catalogue_script(language, catalogue)}{self._page.script}'
         document = Template(self._page.template).substitute(
             language=language,
             version=self.version,

@@ -7,7 +7,6 @@ const FILE_NOTICE_MS = 60000;
 const REPLAN_MS = 15000; // Directions also change when only time passes.
 const PAUSE_PER_PLAN_TIME = 4; // A phone that stays at a busy device takes at most a fifth of its time.
 const NAMES_MAX = 14000; // These fit into one request. An overfull phone lists the rest after it has dropped some.
-const OLDER_NAMES_MAX = 4096, OLDER_LOAD_BYTES = 20e6; // For devices that know neither summaries nor the budget.
 const ERROR_PREFIX = "Refused: "; // Marks errors from a tapmesh device, as opposed to another server at the same address.
 
 // `here` describes the device in range (null if none), and `visit` the progress of the exchange with it.
@@ -105,8 +104,8 @@ async function visitDevice() {
 const reclaimSales = () => markAll([...carried.values()], (chunk) => chunk.open ? { gate: false } : null);
 
 async function sendInventory() {
-  const names = [...carried.keys()].slice(0, here.summaries ? NAMES_MAX : OLDER_NAMES_MAX);
-  const listed = summariesExcept(here.place).filter((one) => !here.revoked?.includes(one.zone)).map(({ id, zone, place }) => ({ id, zone, place }));
+  const names = [...carried.keys()].slice(0, NAMES_MAX);
+  const listed = summariesExcept(here.place).filter((one) => !here.revoked?.includes(one.zone)).map(({ id, zone }) => ({ id, zone }));
   const inventory = { phone, names, summaries: listed, visits: recentVisits(), unix_ms: Date.now() };
   return json(await send("POST", "/carry", JSON.stringify(inventory), PROCESSING_TIMEOUT_MS));
 }
@@ -124,16 +123,16 @@ async function executePlan(plan) {
   const uploads = plan.want.map((name) => carried.get(name)).filter(Boolean).sort(byUrgency);
   // Download again the chunks that another device could not decrypt: this one encrypts them under its current key.
   const locked = [...carried.values()].filter((chunk) => chunk.locked && !wanted.has(chunk.name));
-  const downloads = [...here.summaries ? plan.take : selectOlderOffers(plan.take), ...locked].map(annotateOffer);
+  const downloads = [...plan.take, ...locked].map(annotateOffer);
   transfers = [...uploads.map(asTransfer("upload")), ...downloads.map(asTransfer("download"))];
 
   const uploaded = await runTransfers("upload", upload);
   // A gateway sends a metered device the acknowledgements of only those sales that its summary lists.
   const hasNewSales = here.metered && downloads.some((chunk) => chunk.open);
-  if (uploaded || hasNewSales || !(performance.now() - visit.summaryAt < SUMMARY_INTERVAL_MS)) await fetchSummary(plan);
+  if (uploaded || hasNewSales || !(performance.now() - visit.summaryAt < SUMMARY_INTERVAL_MS)) await fetchSummary();
   const downloaded = await runTransfers("download", download);
   Object.assign(visit, { unconfirmed: plan.unconfirmed, unconfirmedLists: plan.lists?.unconfirmed });
-  const requested = summaries.filter((summary) => plan.want_summaries?.includes(summary.id));
+  const requested = summaries.filter((summary) => plan.want_summaries.includes(summary.id));
   for (const { id, text } of requested) await send("POST", `/summary/${id}`, text);
   const mustCheckErrands = !hadSummary && errands.length > 0;
   return mustCheckErrands || uploaded + downloaded + requested.filter(({ id }) => isFirstSend(id)).length > 0;
@@ -142,7 +141,7 @@ async function executePlan(plan) {
 // A device asks again for what it has no room for yet. Sending that again is not progress.
 const isFirstSend = (key) => !visit.sent.has(key) && Boolean(visit.sent.add(key));
 
-// An older release gives no `rank`, and only tells the first from the last.
+// A chunk that was stored or saved to a file without a `rank` only tells the first from the last.
 const rankOf = (chunk) => chunk.rank ?? (chunk.urgent ? 1 : 5);
 const byUrgency = (a, b) => rankOf(a) - rankOf(b) || (a.order && b.order ? byOrder(a, b) : Boolean(b.open) - Boolean(a.open));
 // The receiver cannot sort logs that it has never seen.
@@ -202,39 +201,14 @@ async function onUploadRejected(chunk, error, place = here.place) {
   visit.rejectedName = chunk.name;
 }
 
-async function fetchSummary(plan) {
-  const text = here.summaries ? new TextDecoder().decode(await send("GET", "/summary", null, PROCESSING_TIMEOUT_MS)) : olderSummary(plan);
+async function fetchSummary() {
+  const text = new TextDecoder().decode(await send("GET", "/summary", null, PROCESSING_TIMEOUT_MS));
   await storeSummary(here, text);
   visit.summaryAt = performance.now();
   visit.summary = summaries[0];
   for (const { expires } of await setErrands(errands)) {
     Object.assign(visit, expires ? { hasDeliveredLists: true } : { hasDelivered: true }, { changedAt: performance.now() });
   }
-}
-
-// --- Devices of older releases, which offer everything that they store -----------------------------------------------
-
-// Derives such a device's summary from its offers and from the chunks that it has accepted.
-function olderSummary(plan) {
-  const ranges = [], stored = [...plan.take, ...[...carried.values()].filter((chunk) => !chunk.locked)];
-  for (const range of stored.map((chunk) => parseName(chunk.name)).sort(byRange)) {
-    const previous = ranges[ranges.length - 1];
-    if (previous?.log !== range.log || previous.last + 1 < range.first) ranges.push(range);
-    else if (previous.last < range.last) Object.assign(previous, { last: range.last, tip: range.tip });
-  }
-  return ranges.map(({ log, first, last, tip }) => `${log}.${first}.${last}.${tip}\n`).join("");
-}
-
-// Beyond the budget, takes only what is vital or what another device is known to lack.
-function selectOlderOffers(offers) {
-  const heights = summariesExcept(here.place).map(({ text }) => {
-    const ranges = text.split("\n").map(parseName).filter((range) => range.first === 0);
-    return new Map(ranges.map((range) => [range.log, range.last]));
-  });
-  const isLacking = ({ log, last }) => heights.some((height) => (height.get(log) ?? -1) < last);
-  let room = OLDER_LOAD_BYTES - [...carried.values()].reduce((sum, chunk) => sum + (chunk.bytes ?? 0), 0);
-  const selected = offers.filter((offer) => (room -= offer.bytes) >= 0 || isVital(offer) || isLacking(parseName(offer.name)));
-  return selected.slice(0, Math.max(0, OLDER_NAMES_MAX - carried.size));
 }
 
 // --- Main loop and controls ------------------------------------------------------------------------------------------

@@ -2,7 +2,7 @@
 // Errands: the updates on this phone, and the zones or bars that still lack them (docs/spec/updates.md).
 // Devices assign them. The phone crosses off a stop once the summary of a device there shows the update's entries.
 
-// Each is { id, type, entries: [{ log, seq }], stops: [{ zone, bar, gate }], source }. A stop without a bar is a whole zone.
+// Each is { id, type, entries: [{ log, seq }], stops: [{ zone, bar }], source }. A stop without a bar is a whole zone.
 // An errand for a list is not urgent, and has the time at which it `expires`, because its destination may be dead.
 let errands = [];
 const LIST_ERRAND_MS = 3600 * 1000;
@@ -24,8 +24,8 @@ function summaryHas({ text }, { log, seq }) {
 
 const hasUpdate = (summary, errand) => errand.entries.every((entry) => summaryHas(summary, entry));
 
-// A gateway does not stand for its zone, because it reports on the zone's bars itself. Older releases cannot do that.
-const isAtStop = (device, stop) => stop.bar ? device.place === stop.bar : device.zone === stop.zone && device.sells !== false;
+// A gateway does not stand for its zone, because it reports on the zone's bars itself.
+const isAtStop = (device, stop) => stop.bar ? device.place === stop.bar : device.zone === stop.zone && device.sells;
 
 // Stores the errands that have stops left, and returns those of which a stop was crossed off.
 async function setErrands(candidates) {
@@ -42,14 +42,13 @@ async function setErrands(candidates) {
 
 // Takes over the errands that a device lists, and returns true if one is new. The device decides about every update that
 // it has, because it may know of other couriers. `summary` must be older than its list, or undefined.
-// An older release has no `lists`, and does not decide about them.
 // A metered device hears too little of other zones, and so decides only about the errands that it gave.
 async function adoptErrands(urgent, source, summary, lists, isMetered) {
   const known = new Map(errands.map((errand) => [errand.id, errand]));
   const withExpiry = (errand) => ({ ...errand, expires: known.get(errand.id)?.expires ?? Date.now() + LIST_ERRAND_MS });
   const mayDecide = ({ id }) => !isMetered || !known.has(id) || known.get(id).source === source;
-  const listed = [...urgent, ...(lists ?? []).map(withExpiry)].filter(mayDecide), ids = new Set(listed.map(({ id }) => id));
-  const isDecided = (errand) => mayDecide(errand) && summary && hasUpdate(summary, errand) && (lists || !errand.expires);
+  const listed = [...urgent, ...lists.map(withExpiry)].filter(mayDecide), ids = new Set(listed.map(({ id }) => id));
+  const isDecided = (errand) => mayDecide(errand) && summary && hasUpdate(summary, errand);
   const unaffected = errands.filter((errand) => !ids.has(errand.id) && !isDecided(errand));
   await setErrands([...listed.map((errand) => ({ ...errand, source })), ...unaffected]);
   return errands.some(({ id }) => !known.has(id));
@@ -90,7 +89,7 @@ async function adoptDirections(plan, place, summary = visit.summary) {
   const isHere = here?.place === place;
   if (isHere) noteVisit({ zone: here.zone, bar: place }, plan.outcome ?? "synced");
   Object.assign(route, { stops: plan.stops ?? [], plannedAt: Date.now() });
-  const hasNewErrand = Boolean(plan.errands) && await adoptErrands(plan.errands, place, summary, plan.lists?.errands, isHere && here.metered);
+  const hasNewErrand = Boolean(plan.errands) && await adoptErrands(plan.errands, place, summary, plan.lists.errands, isHere && here.metered);
   await saveRoute();
   return hasNewErrand;
 }

@@ -4,9 +4,7 @@ import pytest
 
 from tests.support.browser.webdriver import Firefox, WebKit
 from tests.support.couriers.phones import PAGE, PHONE, bars, done_at, phone
-from tests.support.processes.commands import READER
-from tests.support.processes.readers import NFC_PORT, stop, stored_logs, stored_tap_ids
-from tests.support.releases import unpack
+from tests.support.processes.readers import stored_tap_ids
 from tests.support.wording import Courier
 
 __all__ = ["bars", "phone"]
@@ -128,27 +126,3 @@ def test_page_without_storage_carries_sales_in_memory_and_avoids_the_notch(open_
     button = page.run("element('#load').getBoundingClientRect().toJSON()")
     assert button["right"] <= PHONE[1] - 59 and button["bottom"] <= PHONE[0] - 21
     page.picture(tmp_path / "notch.png")
-
-
-@pytest.mark.parametrize(("release", "first"), [("68aeeda", "north"), ("ecbf8007", "north"), ("68aeeda", "south")])
-def test_either_page_carries_between_a_released_bar_and_this_version(release, first, bars, phone, programs, tmp_path):
-    """The south bar runs the release. The phone keeps the page of the bar that it visits first."""
-    north, south = bars
-    for bar in bars:
-        top_up(bar)
-    stop([south])
-    tree = unpack(release, tmp_path / "release")
-    options = ("--dir", south.directory, "--device", f"udp:127.0.0.1:{NFC_PORT}", "--json", "--until-eof", "--phones")
-    south.reader = programs.enter_context(south.host.program(READER, "run", *options, tree=tree))
-    south.reader.until("phones")
-    phone.walk(first)
-    page = phone.open()
-    page.until("here && state === here.state")
-    for zone in ("south", "north", "south"):
-        phone.walk(zone)
-        page.until(f"here?.place === 'bar {zone}' && state === here.state")
-    assert north.paid <= stored_tap_ids(south) and south.paid <= stored_tap_ids(north)
-    until_carrying(page, "40.00", Courier.GO_TO_ANY_GATEWAY if first == "north" else "TO THE GATE")
-    if first == "north":
-        derived = page.run("summaries.find(summary => summary.place === 'bar south').text").split()
-        assert {name.split(".")[0] for name in derived} >= set(stored_logs(north)), "the page derives its summary"

@@ -64,7 +64,7 @@ def test_page_keeps_the_devices_order_between_zones_and_after_a_reload(page, tmp
         stop("forest", "overdue", access_points=["Tent", "Truck"]),
         stop("lake", "waiting", wait_ms=600_000),
     ]
-    page.run(f"adoptDirections({json.dumps({'errands': [], 'stops': stops})}, 'Server')")
+    page.run(f"adoptDirections({json.dumps({'stops': stops})}, 'Server')")
     page.run("route = null; openVenue(venue)")
     page.run(f"carried.set('sales', {json.dumps(SALES)})")
     assert shown(page, picture)[:2] == [f"{Courier.GO_TO} Main Bar", "29.50"]
@@ -85,7 +85,7 @@ def test_page_keeps_the_devices_order_between_zones_and_after_a_reload(page, tmp
 
 def test_page_leaves_a_gateway_that_is_off_for_a_zone_whose_time_has_come(page, tmp_path):
     stops = [stop("forest", "waiting", wait_ms=300_000), stop(None, "sales")]
-    page.run(f"adoptDirections({json.dumps({'errands': [], 'stops': stops})}, 'Main Bar')")
+    page.run(f"adoptDirections({json.dumps({'stops': stops})}, 'Main Bar')")
     page.run(f"carried.set('sales', {json.dumps(SALES)})")
     assert shown(page, tmp_path / "gateway.png")[0] == Courier.GO_TO_ANY_GATEWAY
     page.run("route.plannedAt -= 300000")
@@ -115,7 +115,7 @@ def test_stop_is_crossed_off_only_by_a_bar_that_has_the_update(page, tmp_path):
     arrive(page, "Forest Bar", "forest", LACKS_UPDATE, sells=True)
     word, _, say = shown(page, tmp_path / "go-back.png")
     assert word == "GO BACK" and "back to Main Gate" in say
-    arrive(page, "Bar of an older release", "forest", HAS_UPDATE)
+    arrive(page, "Forest Bar", "forest", HAS_UPDATE, sells=True)
     page.run("visit.unconfirmed = [{ bar: 'Spare 1' }]")
     assert shown(page, tmp_path / "unconfirmed.png")[0] == Courier.NOTHING_TO_CARRY
     assert "Spare 1" in page.run("element('#remark').textContent")
@@ -124,7 +124,7 @@ def test_stop_is_crossed_off_only_by_a_bar_that_has_the_update(page, tmp_path):
 def test_device_cancels_an_errand_only_if_it_has_the_update(page):
     page.run(f"setErrands({json.dumps([errand({'zone': 'forest'})])})")
     for summary, left in ((None, 1), ({"text": LACKS_UPDATE}, 1), ({"text": HAS_UPDATE}, 0)):
-        assert page.run(f"adoptErrands([], 'Gate', {json.dumps(summary)}).then(() => errands.length)") == left
+        assert page.run(f"adoptErrands([], 'Gate', {json.dumps(summary)}, []).then(() => errands.length)") == left
 
 
 def test_errands_move_with_a_file_and_malformed_ones_are_ignored(page):
@@ -144,7 +144,7 @@ def test_page_names_the_gateways_and_remembers_them(page, tmp_path):
         ([other], "A GATEWAY", LONG_NAME),
         ([gate, other], "A GATEWAY", f"<b>{{zone}}</b> in zone main or {LONG_NAME}"),
     ):
-        page.run(f"onPlan({json.dumps({'gateways': gateways, 'safe': [], 'want': [], 'drop': []})})")
+        page.run(f"onPlan({json.dumps({'gateways': gateways, 'safe': [], 'partly_safe': {}, 'want': [], 'drop': []})})")
         word, _, say = shown(page, tmp_path / "gateways.png")
         assert word == f"{Courier.GO_TO} {headline}" and say.startswith(f"Take this phone to {places},")
         assert page.run("get('about', 'event')")["gateways"] == gateways
@@ -162,7 +162,7 @@ def test_lists_go_after_blocks_and_sales_and_not_for_ever(page, tmp_path):
     assert adopt([errand({"zone": "lake"})], [prices]) == f"{Courier.GO_TO} lake"
     assert adopt([], [prices]) == Courier.GO_TO_ANY_GATEWAY
     page.run("carried.get('sales').gate = true")
-    assert adopt([], None) == f"{Courier.GO_TO} forest", "an older release does not cancel it"
+    assert adopt([], [prices]) == f"{Courier.GO_TO} forest"
     assert shown(page, picture)[2].endswith("To deliver: new prices.")
     page.run("errands[0].expires -= LIST_ERRAND_MS")
     assert adopt([], [prices]) == "Delivered"

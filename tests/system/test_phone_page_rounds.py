@@ -15,8 +15,8 @@ RECORD_ROUNDS = """
   for (const [name, client] of Object.entries({ bar: barRounds, ledger: ledgerRounds })) {
     client.run = async (inventory, destinations, parcels) => {
       requests.push({ to: name, ...inventory, zones: destinations.length, uploads: parcels.length });
-      const plan = { want: [], take: [], safe: [], rejected: [], parcels: [], state: "a", forwards: true };
-      return { ...plan, place: "Server", ...responses[name] };
+      const plan = { want: [], take: [], safe: [], partly_safe: {}, rejected: [], parcels: [] };
+      return { ...plan, state: "a", forwards: true, place: "Server", ...responses[name] };
     };
   }
 """
@@ -61,17 +61,18 @@ def test_delivery_uploads_before_it_downloads(page):
 def test_updates_and_newest_sales_are_uploaded_before_history(page):
     offers = {
         "settled history": {"rank": 5},
-        "unsettled, from an older release": {"open": True},
+        "unsettled, stored without a rank": {"open": True},
         "newest sales": {"rank": 4},
         "standing updates": {"rank": 3},
-        "revocation, from an older release": {"urgent": True},
+        "revocation, stored without a rank": {"urgent": True},
     }
     names = [f"{LOG}.{seq}.{seq}.{'0' * 16}" for seq in range(len(offers))]
     for name, offer in zip(names, offers.values(), strict=True):
         page.run(f"storeOffer({json.dumps({'name': name, 'minor': 0} | offer)}, new ArrayBuffer(9), false)")
     page.run("globalThis.sent = []; send = async (method, path) => { sent.push(path); return new ArrayBuffer(0); }")
-    page.run("here = { place: 'Tent', zone: 'forest', summaries: true }; visit = { sent: new Set() }")
-    page.run(f"executePlan({json.dumps({'want': names, 'take': [], 'drop': [], 'safe': []})})")
+    page.run("here = { place: 'Tent', zone: 'forest' }; visit = { sent: new Set() }")
+    plan = {"want": names, "take": [], "drop": [], "safe": [], "partly_safe": {}, "want_summaries": []}
+    page.run(f"executePlan({json.dumps(plan)})")
     assert page.run("sent")[: len(names)] == [f"/parcel/{name}" for name in reversed(names)]
 
 

@@ -243,7 +243,7 @@ def _to_stop(survey: Survey, stop: Stop, unsettled: Collection[int]) -> Iterator
 
 def _owes_acknowledgements(visit: Visit, stop: Stop, now_ms: int) -> bool:
     """A later contact means that another phone has either brought them, or collected the same sales."""
-    left_ms = now_ms - (visit.age_ms or 0)
+    left_ms = now_ms - visit.age_ms
     return visit.outcome is Outcome.COLLECTED and (stop.heard_ms or 0) <= left_ms + GRACE_MS
 
 
@@ -294,15 +294,15 @@ def _guess_way(survey: Survey) -> Direction:
 def _visits_to(survey: Survey, zone: str, bars: Collection[str | None] | None) -> list[Visit]:
     """Return the phone's visits to a zone, or only to `bars` in it, newest first."""
     visits = (visit for visit in survey.visits if plain_zone(visit.zone) == plain_zone(zone))
-    timed = (visit for visit in visits if visit.age_ms is not None and (bars is None or visit.bar in bars))
-    return sorted(timed, key=lambda visit: visit.age_ms or 0)
+    matching = (visit for visit in visits if bars is None or visit.bar in bars)
+    return sorted(matching, key=lambda visit: visit.age_ms)
 
 
 def _after_visits(direction: Direction, visits: Sequence[Visit], now_ms: int) -> Direction:
     """Apply the phone's last visit, unless the place has been heard since."""
     if not visits:
         return direction
-    time_ms = now_ms - (visits[0].age_ms or 0)
+    time_ms = now_ms - visits[0].age_ms
     if direction.heard_ms is not None and direction.heard_ms > time_ms:
         return direction
     if visits[0].outcome is Outcome.SKIPPED:

@@ -1,7 +1,7 @@
 """The stops as `POST /carry` reports them (docs/spec/updates.md). No I/O.
 
 An *errand* is the same list seen from one update: its entries, and the stops that lack it. With those, a phone can
-check a delivery itself. Pages of older releases also take their directions from them.
+check a delivery itself.
 """
 
 from collections import defaultdict
@@ -78,20 +78,15 @@ def _describe_errands(survey: Survey, *, urgent: bool) -> dict[str, Json]:
     undelivered = (item for item in survey.undelivered if item.update.is_urgent == urgent)
     bars = {bar.name: survey.network.zones.get(bar.serial) for item in undelivered for bar in item.bars}
     return {
-        "errands": [
-            _describe_errand(errand, survey.network.connected) for errand in list_errands(survey, urgent=urgent)
-        ],
+        "errands": [_describe_errand(errand) for errand in list_errands(survey, urgent=urgent)],
         "unconfirmed": [{"bar": name, "zone": bars[name]} for name in sorted(bars)],
     }
 
 
-def _describe_errand(errand: Errand, connected: frozenset[int]) -> dict[str, Json]:
+def _describe_errand(errand: Errand) -> dict[str, Json]:
     return {
         "id": f"{errand.update.id:016x}",
         "type": errand.update.type.value,
         "entries": [{"log": log_id.hex(), "seq": seq} for log_id, seq in errand.update.entries],
-        "stops": [
-            {"zone": stop.zone, "bar": stop.bar, "gate": stop.bar is None and bool(stop.serials & connected)}
-            for stop in errand.stops
-        ],
+        "stops": [{"zone": stop.zone, "bar": stop.bar} for stop in errand.stops],
     }

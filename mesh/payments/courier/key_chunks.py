@@ -1,7 +1,7 @@
 """Key chunks: consecutive entries of a manager's control log that distribute keys, certificates and revocations.
 
 A device can decrypt them without the current bundle key (:mod:`.keyring`). Their entries also travel in
-ordinary chunks, because older releases cannot decrypt key chunks.
+ordinary chunks: each key chunk leaves a gap before it, and a node keeps only a few gaps of one log.
 """
 
 from collections.abc import Sequence

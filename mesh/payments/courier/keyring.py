@@ -1,13 +1,11 @@
 """Choose the keys for encrypting and decrypting the chunks that phones carry. No I/O.
 
 Chunks are normally encrypted under the current *bundle key*, a venue-wide symmetric key that managers distribute in
-per-device sealed boxes and rotate after a revocation. There are three exceptions (docs/spec/bundle.md):
+per-device sealed boxes and rotate after a revocation. There are two exceptions (docs/spec/bundle.md):
 
 * A key chunk (:mod:`.key_chunks`) uses the *bootstrap key*, which every device derives from the venue
   configuration, so that a device can catch up on any number of rotations. A revoked device can decrypt it too, but
   finds only certificates, revocations and other devices' boxes.
-* An ordinary chunk with a rotation and nothing confidential uses the previous bundle key. Older releases do not know
-  the bootstrap key, and follow the rotations one generation at a time.
 * Concurrent rotations can leave a device without an uncompromised key. It then sends envelopes
   (:mod:`mesh.courier.envelopes`), and their recipients reply with envelopes until a manager has repaired the key.
 
@@ -94,7 +92,7 @@ class Keyring:
         encrypt = partial(
             encrypt_chunk, name, genesis.entry, len(entries), encode_batch(entries), nonce=nonce, venue_id=venue_id
         )
-        if key := self._catch_up_key(genesis, entries, is_key_chunk=is_key_chunk) or self._current_key():
+        if key := (is_key_chunk and self._catch_up_key(genesis, entries)) or self._current_key():
             return partial(encrypt, key=key)
         recipients = self._views.bundle_keys.entitled(self._views.devices.all())
         if len(recipients) > ENVELOPE_RECIPIENTS_MAX:
@@ -146,24 +144,11 @@ class Keyring:
         config = self._views.venue.document()
         return None if config is None else bootstrap_key(config.card_id_key, self._root.venue_id)
 
-    def _catch_up_key(self, genesis: Genesis, entries: Sequence[bytes], *, is_key_chunk: bool) -> bytes | None:
-        """Return a key that lagging devices have, but only if the entries are safe for revoked devices to read."""
-        if not is_manager_log(genesis):
-            return None
-        decoded = [entry for entry in map(decode_entry, entries) if entry.seq > 0]
-        if any(entry.kind not in KEY_KINDS for entry in decoded):
-            return None
-        if is_key_chunk:
-            return self._bootstrap_key()
-        for sealed in _decode_key_entries(decoded):
-            if genesis.certificate.serial in sealed.boxes:  # Only a rotation has a box for its own author.
-                return self._key_before(sealed.name.generation)
-        return None
-
-    def _key_before(self, generation: int) -> bytes | None:
-        keys = self._keys()
-        older = (name for name in self._views.bundle_keys.names() if name.generation < generation and name in keys)
-        return next((keys[name] for name in older), None)
+    def _catch_up_key(self, genesis: Genesis, entries: Sequence[bytes]) -> bytes | None:
+        """Return the bootstrap key, but only if the entries are safe for revoked devices to read."""
+        kinds = (entry.kind for entry in map(decode_entry, entries) if entry.seq > 0)
+        is_safe = is_manager_log(genesis) and all(kind in KEY_KINDS for kind in kinds)
+        return self._bootstrap_key() if is_safe else None
 
 
 def _decode_key_entries(entries: Iterable[Entry]) -> Iterator[SealedKeys]:

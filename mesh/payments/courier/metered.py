@@ -6,7 +6,7 @@ Its cost should follow its own sales, and not those of the event. So it gets:
 * single urgent entries of the other logs, such as the acknowledgements of its unsettled sales.
 
 A metered device states its needs in its summary. They thereby reach the gateway with any phone, at once or after a
-walk, and a released gateway ignores them. A phone that forges them only withholds entries, which it can do anyway.
+walk. A phone that forges them only withholds entries, which it can do anyway.
 """
 
 import re

@@ -26,9 +26,9 @@ async function loadMobileData() {
 }
 
 // Keeps the address and the pass from a response to `GET /here`.
-async function rememberUplink({ place, uplink, forwards }) {
-  const device = { place, pass: uplink?.pass, isCutOff: uplink?.needed ?? !forwards };
-  const address = uplink?.address ?? mobileData.address;
+async function rememberUplink({ place, uplink }) {
+  const device = { place, pass: uplink.pass, isCutOff: uplink.needed };
+  const address = uplink.address ?? mobileData.address;
   const isKnown = mobileData.devices.some((known) => JSON.stringify(known) === JSON.stringify(device));
   if (isKnown && address === mobileData.address) return;
   if (address !== mobileData.address) usesFallback = false;

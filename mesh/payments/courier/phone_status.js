@@ -44,9 +44,9 @@ function markSettled(plan, listed, forwards) {
   const safe = new Set(plan.safe), isInformed = forwards || !plan.want.length;
   return markAll(listed, (chunk) => {
     if (safe.has(chunk.name)) return { open: false, safe: true };
-    const safeMinor = plan.partly_safe?.[chunk.name] ?? 0;
+    const safeMinor = plan.partly_safe[chunk.name] ?? 0;
     if (isInformed && hasMoney(chunk) && !chunk.open) return { open: true, safe: false, gate: false, safeMinor };
-    const isCorrection = safeMinor > (chunk.safeMinor ?? 0) || (isInformed && plan.partly_safe);
+    const isCorrection = safeMinor > (chunk.safeMinor ?? 0) || isInformed;
     return chunk.open && isCorrection ? { safeMinor } : null;
   });
 }
@@ -57,7 +57,7 @@ function dropChunks(names) {
 }
 
 async function onPlan(plan) {
-  if (plan.gateways && JSON.stringify(plan.gateways) !== JSON.stringify(about.gateways)) {
+  if (JSON.stringify(plan.gateways) !== JSON.stringify(about.gateways)) {
     about.gateways = plan.gateways;
     await tryWrite((table) => table("about").put(about, "event"));
   }
@@ -85,7 +85,7 @@ function isPending(stop) {
   return ["urgent", "lists"].includes(stop.reason) ? errandsFor(stop).length > 0 : true;
 }
 
-// Returns the stops for what the phone carries. A device of an older release lists none, and nor does a loaded file.
+// Returns the stops for what the phone carries. No device has listed those for a loaded file.
 function impliedStops() {
   const stopsOf = (some, reason) => uniquePlaces(some.flatMap(({ stops }) => stops)).map(({ zone, bar }) => ({ zone, bar, reason }));
   const gateways = (about.gateways ?? []).slice(0, 3);

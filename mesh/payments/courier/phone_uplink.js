@@ -6,8 +6,7 @@ const NO_UPLINK = _("No connection to the ledger over mobile data. This page kee
 function chooseUplinkTask() {
   if (!mayUseMobileData() || mobileData.venue !== venue) return null;
   if (!here) return misses ? Delivery : null;
-  if (here.uplink) return here.uplink.needed && !here.uplink.revoked ? Relay : null;
-  return here.forwards ? null : Delivery; // A device of an older release cannot be relayed for.
+  return here.uplink?.needed && !here.uplink.revoked ? Relay : null;
 }
 
 let uplinkTask = null;
@@ -24,7 +23,7 @@ async function followUplink() {
     wasHidden = false;
     await loadMobileData();
   }
-  if (here && mobileData.venue === here.venue) await rememberUplink(here);
+  if (here?.uplink && mobileData.venue === here.venue) await rememberUplink(here);
   const Task = chooseUplinkTask();
   const situation = [Task, venue, here?.place, mobileData.address];
   if (situation.every((value, index) => value === uplinkSituation[index])) return;

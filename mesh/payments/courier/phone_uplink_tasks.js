@@ -184,12 +184,8 @@ class Relay extends UplinkTask {
     const down = await this.callLedger(inventory, [describe(barRounds, this.refusedByBar)], up.parcels);
     // The wait at a busy gateway says nothing about the link, and smaller rounds would only lengthen it.
     this.roundSize.record([...up.parcels, ...down.parcels], performance.now() - startedAt - (down.queued_ms ?? 0));
-    if (down.metered && down.forwards) {
-      this.idleMs = this.idleMsMax; // Both sides report all that is worth a round.
-    } else if (down.state !== this.ledger.state) {
-      // An update that has just arrived is soon followed by its confirmations, which a released bar does not report.
-      this.idleMs = Math.min(this.idleMs, DOWNLOAD_INTERVAL_MS);
-    }
+    // Both sides of a metered relay report all that is worth a round.
+    if (down.metered && down.forwards) this.idleMs = this.idleMsMax;
     if (down.more || !isInContact) this.idleMs = 0;
     this.ledger = { state: down.state, hasChanged: false };
     this.proof = { challenge: up.challenge, proof: down.proof };

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from mesh.core.chain import Genesis
-from mesh.core.kinds import Lane, Role
-from mesh.core.log_flags import LogFlag, has_flag, is_acknowledgement_log, is_standings_log
+from mesh.core.kinds import Lane
+from mesh.core.log_flags import is_acknowledgement_log, is_standings_log
 from mesh.courier.policy import Amount
 from mesh.courier.snapshot import Check, LogSnapshot, Tier
 from mesh.payments.courier.key_chunks import is_manager_log, key_chunks
@@ -50,8 +50,6 @@ def _tier_of(genesis: Genesis) -> Tier:
         return Tier.TAPS if genesis.lane is Lane.MONEY else Tier.TELEMETRY
     if is_standings_log(genesis):
         return Tier.STANDINGS
-    # A gateway of an older release writes its acknowledgements to its only control log.
-    is_older_gateway = Role.GATEWAY in genesis.certificate.roles and not has_flag(genesis, LogFlag.READS_ACK_BATCHES)
-    if is_older_gateway or is_acknowledgement_log(genesis):
+    if is_acknowledgement_log(genesis):
         return Tier.ACKNOWLEDGEMENTS
     return Tier.CONFIGURATION if is_manager_log(genesis) else Tier.CONTROL

@@ -53,7 +53,7 @@ _CHECK_ROUND_BYTES: Final = 2000
 """While a guest waits for an online check, a round uploads at most this much beside it."""
 _KEY_ALERT: Final = Alert(
     "bundle key",
-    "the encryption key for couriers needs replacing: phones may need extra trips, and cannot deliver to older devices",
+    "the encryption key for couriers needs replacing: phones may need extra trips",
     "run 'tapmesh venue publish' in the office, then send a courier to every zone",
 )
 
@@ -177,7 +177,7 @@ class PhoneServer(Endpoints):
         visits = request.visits
         if not request.is_remote:
             self._note_visit(request)
-            visits = [*visits, Visit(device.node.zone, device.certificate.name)]
+            visits = [*visits, Visit(device.node.zone, device.certificate.name, age_ms=0)]
         survey = await self._survey(visits)
         logs = prioritise(await self.chunks.snapshot(), list_errands(survey, urgent=True))
         state = replace(self._device_state(logs), silence_ms=survey.silence_ms)

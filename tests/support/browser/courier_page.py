@@ -39,7 +39,7 @@ def stop(zone, reason, bar=None, **fields):
     return {"zone": zone, "bar": bar, "reason": reason, "access_points": [], "age_ms": 3_120_000, "wait_ms": 0} | fields
 
 
-_BAR = {"place": "Lakeside Terrace Bar", "zone": "campsite", "can_seal": True}
+_BAR = {"place": "Lakeside Terrace Bar", "zone": "campsite", "can_seal": True, "sells": True}
 _GATEWAY = {"place": "Main Gate", "zone": "main", "can_seal": True, "forwards": True, "sells": False}
 _RELAYED = _BAR | {"uplink": {"relayed": True}}
 _CUT_OFF = _BAR | {"uplink": {"needed": True}}
@@ -71,7 +71,7 @@ STATES = {
     "go to a bar": {"errands": [errand({"zone": "campsite", "bar": _BAR["place"]}, kind="revocation")]},
     "three stops": {"cargo": _CARGO, "errands": [_MANY, _MANY | {"id": "b"}]},
     "five stops": {"errands": [_MANY, errand(_FAR, {"zone": "north"}, {"zone": "south"}, name="b")]},
-    "one trip": {"cargo": _CARGO, "errands": [errand({"zone": "main", "gate": True}, kind="reissue")]},
+    "one trip": {"cargo": _CARGO, "errands": [errand({"zone": "main"}, kind="reissue")]},
     "confirming": {"here": _BAR, "visit": {"isSynced": True, "changedAt": 1e12}, "errands": [errand(_BAR)]},
     "go back": {"here": _BAR, "errands": [errand(_BAR)]},
     "unconfirmed": {"here": _BAR, "visit": {"isSynced": True, "hasDelivered": True, "unconfirmed": [{"bar": "Spare"}]}},

@@ -96,67 +96,61 @@ class Place:
         return log is not None and (log.height or 0) >= sale[1]
 
 
-class ReleasedPhone:
-    """Behaves like the released page: it knows nothing of keys, and repeats while the device's state changes."""
+class Phone:
+    """Behaves like the page: it knows nothing of keys, and carries each device's summary. Its budget may be smaller."""
 
-    def __init__(self, reorder=lambda names: None):
+    def __init__(self, reorder=lambda names: None, budget=LOAD_BYTES_MAX):
         self.parcels, self.offers, self.refused, self.downloaded = {}, {}, {}, []
+        self.budget, self.summaries = budget, {}
         self._reorder = reorder
 
     async def visit(self, *places):
         """Visit each place. `downloaded` then lists the offers that the phone took at the last one."""
         for place in places:
             state, self.downloaded, plan = None, [], {}
-            while state != (state := (await place.here())["state"]) or self._has_more(plan):
+            while state != (state := (await place.here())["state"]) or plan["more"]:
                 plan = await self.exchange(place)
 
-    def _has_more(self, plan):
-        return False
+    async def exchange(self, place):
+        """Run one round, and return its plan."""
+        here = await place.here()
+        self.summaries.pop(here["place"], None)
+        plan = json.loads((await place.request("POST", "/carry", self._inventory()))[1])
+        await self._transfer(place, plan)
+        for summary in self.summaries.values():
+            if summary.id in plan["want_summaries"]:
+                await place.request("POST", f"/summary/{summary.id}", summary.text)
+        _, text = await place.request("GET", "/summary")
+        self.summaries[here["place"]] = SimpleNamespace(id=os.urandom(16).hex(), zone=here["zone"], text=text)
+        return plan
 
-    async def exchange(self, place, **fields):
-        body = json.dumps({"phone": "00" * 8, "names": list(self.parcels), **fields}).encode()
-        plan, self.refused = json.loads((await place.request("POST", "/carry", body))[1]), {}
+    def _inventory(self):
+        met = list(reversed(self.summaries.items()))
+        inventory = {
+            "phone": "00" * 8,
+            "names": list(self.parcels),
+            "summaries": [{"id": summary.id, "zone": summary.zone} for _, summary in met],
+            "visits": [{"zone": summary.zone, "bar": name, "age_ms": 0, "outcome": "synced"} for name, summary in met],
+            "budget": self.budget,
+        }
+        return json.dumps(inventory).encode()
+
+    async def _transfer(self, place, plan):
+        self.refused = {}
         self._reorder(plan["want"])
         for name in plan["want"]:
             status, _ = await place.request("POST", f"/parcel/{name}", self.parcels[name])
             if status != 204:
                 self.refused[name] = status
+        redundant = list(plan["drop"])
         for offer in plan["take"]:
             status, parcel = await place.request("GET", f"/parcel/{offer['name']}")
             if status == 200:
                 self.parcels[offer["name"]], self.offers[offer["name"]] = parcel, offer
                 self.downloaded.append(offer)
-        for name in plan["drop"]:
-            del self.parcels[name]
-        return plan
+                redundant += offer["replaces"]
+        for name in redundant:
+            self.parcels.pop(name, None)
 
     def names_of(self, log_id):
         return [name for name in self.parcels if name.startswith(log_id.hex())]
-
-
-class Phone(ReleasedPhone):
-    """Also carries the summary of each device, and may ask for a smaller budget."""
-
-    def __init__(self, reorder=lambda names: None, budget=LOAD_BYTES_MAX):
-        super().__init__(reorder)
-        self.budget, self.summaries = budget, {}
-
-    def _has_more(self, plan):
-        return plan.get("more", False)
-
-    async def exchange(self, place):
-        here = await place.here()
-        self.summaries.pop(here["place"], None)
-        listed = [{"id": one.id, "zone": one.zone, "place": name} for name, one in reversed(self.summaries.items())]
-        plan = await super().exchange(place, summaries=listed, budget=self.budget)
-        for name in (
-            name for offer in plan["take"] if offer["name"] in self.parcels for name in offer.get("replaces", ())
-        ):
-            self.parcels.pop(name, None)
-        for summary in self.summaries.values():
-            if summary.id in plan.get("want_summaries", ()):
-                await place.request("POST", f"/summary/{summary.id}", summary.text)
-        status, text = await place.request("GET", "/summary")
-        if status == 200:
-            self.summaries[here["place"]] = SimpleNamespace(id=os.urandom(16).hex(), zone=here["zone"], text=text)
-        return plan

@@ -11,7 +11,7 @@ from mesh.limits import BRANCHES_PER_LOG_MAX
 from mesh.payments.courier.keyring import Keyring
 from mesh.replication.events import BatchImported
 from mesh.shell.storage.store import BatchStore
-from tests.support.couriers.site import Office, Phone, ReleasedPhone
+from tests.support.couriers.site import Office, Phone
 from tests.support.couriers.zones import BUDGET, UNKNOWN_KIND, Site, has_entry, store
 
 
@@ -154,9 +154,9 @@ async def test_phone_that_stays_at_a_bar_keeps_few_chunks_and_counts_each_sale_o
 
 
 @pytest.mark.full
-async def test_released_page_gets_every_round(site, monkeypatch):
+async def test_load_larger_than_a_round_arrives_whole(site, monkeypatch):
     monkeypatch.setattr(exchange, "ROUND_BYTES_MAX", 50_000)
-    log, phone = site.log("bar", 1000), ReleasedPhone()
+    log, phone = site.log("bar", 1000), Phone()
     assert (await phone.exchange(site.near))["more"]
     await phone.visit(site.near, site.far)
     assert has_all(site.far, log)

@@ -67,11 +67,6 @@ async def test_venues_translations_stay_text_and_do_not_change_the_version():
     assert server.version == PageServer(PAGE, {}).version
 
 
-@pytest.mark.parametrize("name", ["phone.css", "phone.js", "phone_errands.js", "phone_status.js", "phone_view.js"])
-async def test_released_routes_are_still_served(name):
-    assert (await PageServer(PAGE, {}).respond(f"/{name}", "en")).status == 200
-
-
 @pytest.mark.full
 async def test_truncated_page_says_what_to_do_and_only_a_whole_one_is_cached(nodes, phone):
     def walk():

@@ -155,11 +155,11 @@ async def test_page_has_no_payment_words(serving, language):
         _, script = await ask(
             a.place.port,
             "GET",
-            "/phone_catalogue.js",
+            "/",
             {"host": HOST, "accept-language": language, "connection": "close"},
             b"",
         )
-    texts = dict(json.loads(re.search(rb"Map\((.*)\)", script)[1]))
+    texts = dict(json.loads(re.search(rb"TRANSLATIONS = new Map\((.*)\)", script)[1]))
     words = r"(?i)\b(sale|money|bars?\b|gate|wristband|venue|office|tapmesh|verk[aä]uf|geld|vente|argent|passerelle)"
     assert "Member" in texts and not re.findall(words, str(texts))
 

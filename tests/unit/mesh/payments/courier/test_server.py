@@ -60,9 +60,9 @@ async def server(tmp_path: Path, nursery: trio.Nursery) -> AsyncIterator[Server]
 
 
 async def test_page_uses_no_external_resources(server: Server) -> None:
-    for path, marker in (("/", b"<!doctype html>"), ("/look.css", b"--paid"), ("/phone_storage.js", b"indexedDB")):
-        status, body = await server.request("GET", path)
-        assert status == 200 and marker in body and b"https://" not in body
+    status, body = await server.request("GET", "/")
+    assert status == 200 and b"https://" not in body
+    assert all(marker in body for marker in (b"<!doctype html>", b"--paid", b"indexedDB"))
 
 
 @pytest.mark.parametrize(
@@ -76,10 +76,11 @@ async def test_page_uses_no_external_resources(server: Server) -> None:
     ],
 )
 async def test_page_gets_only_its_own_messages_in_the_browsers_language(server, accepted, language, arrived):
-    status, body = await server.request("GET", "/phone_catalogue.js", **{"accept-language": accepted})
-    assert status == 200 and body.startswith(f'const LANGUAGE = "{language}",'.encode())
-    translations = dict(json.loads(body[body.index(b"[") : body.rindex(b")")]))
-    assert translations.get(Courier.ARRIVED) == arrived and Headline.PAID not in translations and len(body) < 12_000
+    status, body = await server.request("GET", "/", **{"accept-language": accepted})
+    (script,) = (line for line in body.splitlines() if line.startswith(b"const LANGUAGE"))
+    assert status == 200 and script.startswith(f'const LANGUAGE = "{language}",'.encode())
+    translations = dict(json.loads(script[script.index(b"[") : script.rindex(b")")]))
+    assert translations.get(Courier.ARRIVED) == arrived and Headline.PAID not in translations and len(script) < 12_000
 
 
 async def test_venues_own_file_serves_phones_whose_language_is_not_shipped():
@@ -124,7 +125,7 @@ async def test_cross_origin_post_is_refused(server: Server) -> None:
         b'{"phone": "00112233aabbccdd", "names": [], "summaries": [{"id": "../own.db", "zone": ""}]}',
         b'{"phone": "00112233aabbccdd", "names": [], "budget": -1}',
         b'{"phone": "00112233aabbccdd", "names": [], "budget": "all"}',
-        json.dumps({"phone": PHONE, "names": [], "summaries": [{"id": "0" * 32, "zone": "\n", "place": "A"}]}).encode(),
+        json.dumps({"phone": PHONE, "names": [], "summaries": [{"id": "0" * 32, "zone": "\n"}]}).encode(),
         b"[" * 100_000,
     ],
 )
