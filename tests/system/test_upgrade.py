@@ -9,7 +9,12 @@ from itertools import cycle
 
 import pytest
 
+from mesh.core.kinds import Kind
+from mesh.payments.entries.release import THIS_RELEASE
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.night.releases import find_releases
 from tests.support.couriers.browser import open_phone
+from tests.support.devices.stored_logs import inspect_directory
 from tests.support.night.commands import night, states
 from tests.support.paths import TREE
 from tests.support.processes import library_member
@@ -114,6 +119,22 @@ class Festival:
         assert self.trees[name] == TREE
         return night(self.directory / name)
 
+    def heard(self):
+        """Return the names of the machines of which the gateway stores a heartbeat."""
+        stores = inspect_directory(self.directory / "Gateway")
+        logs = (log for log in stores.logs() if any(seen.entry.kind == Kind.HEARTBEAT for seen in stores.entries(log)))
+        return {log.genesis.certificate.name for log in logs}
+
+    def outdated(self):
+        """Return the names that the gateway's night report asks to update."""
+        texts = [problem["text"] for problem in self.night()["problems"] if problem["code"] == "needs_update"]
+        return {name for name in ROLES if any(name in text for text in texts)}
+
+    def releases(self):
+        with open_holdings(self.directory / "Gateway") as holdings:
+            releases = find_releases(holdings.views, holdings.certificate)
+            return {one.name: releases.get(one.serial) for one in holdings.views.devices.all() if one.name in ROLES}
+
     def ledger(self):
         return ledger_report(self.directory / "Ledger", self.trees["Ledger"])
 
@@ -128,12 +149,16 @@ def test_event_is_upgraded_during_a_night(tmp_path, stack, old_release, require_
     festival.registers["Till"].request(f"float {as_amount(FLOAT_MINOR)}", "drawer")
     festival.trade()
     festival.wait_until_settled(festival.sales["Main Bar"])
+    eventually(lambda: {"Main Bar", "Till"} <= festival.heard())
     for name in ("Gateway", "Forest Bar"):
         phone.visit(festival.courier_page(name))
 
     for name in ("Office", "Ledger", "Gateway", "Till", "Main Bar"):
         festival.upgrade(name)
         festival.trade()
+        if name == "Gateway":
+            assert {"Main Bar", "Till"} <= festival.outdated() <= set(REGISTERS)
+    eventually(lambda: festival.outdated() <= {"Forest Bar"})
 
     # The phone still has the page of 0.7, and the sale that it picked up before the first upgrade.
     visit_with_old_page(phone, festival.courier_page("Gateway"))
@@ -144,6 +169,7 @@ def test_event_is_upgraded_during_a_night(tmp_path, stack, old_release, require_
     festival.publish()
     close_night(festival, phone)
     check_books(festival)
+    assert festival.releases() == dict.fromkeys(ROLES, THIS_RELEASE)
 
 
 def visit_with_old_page(phone, url):

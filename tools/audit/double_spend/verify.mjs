@@ -88,7 +88,7 @@ function decodeArray(data, what, minLength, maxLength = minLength) {
 /** Return the contents of consecutive DER elements. Call it only on bytes that the root has signed. */
 function derContents(data) {
   const contents = [];
-  for (let offset = 0; offset < data.length; ) {
+  for (let offset = 0; offset < data.length;) {
     const first = data[offset + 1];
     const lengthBytes = first < 128 ? 0 : first - 128;
     const start = offset + 2 + lengthBytes;
