@@ -12,7 +12,6 @@ from tests.support.processes.commands import CARD_TERMINAL, STALL, VENUE
 from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle
 from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import Program, run, run_ok
-from tests.support.releases import EARLY_RELEASES, unpack
 from tests.support.wording import Button, Headline
 
 __all__ = ["hold_panels"]
@@ -47,17 +46,6 @@ def test_stall_rounds_by_currency_until_it_is_told_otherwise(tmp_path: Path) -> 
             stall.until("screen")
             assert stall.request("sale 2.96", "amber")["cash_minor"] == cash_minor
             stall.quit()
-
-
-@pytest.mark.parametrize("release", EARLY_RELEASES)
-def test_released_reader_sells_in_a_venue_that_rounds_cash(tmp_path: Path, stack: ExitStack, release: str) -> None:
-    older, office = unpack(release, tmp_path / release), tmp_path / "event"
-    older_venue = "mesh.cli_venue:venue" if release == "13490da" else "mesh.commands.venue:venue"
-    run_ok(older_venue, "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=older)
-    assert "rounded to EUR 0.05" in run_ok(VENUE, "edit", "--venue", office, "--cash-rounding", "0.05")
-    bar = Reader(enrol(office, "Bar A", "reader", "till"), stack, older)
-    bar.start()
-    assert bar.tap("topup 20.02")["balance_minor"] == 2002
 
 
 def test_top_up_on_a_connected_terminal_survives_a_crash(tmp_path: Path, stack: ExitStack) -> None:

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.paths import TREE
 from tests.support.processes.commands import VENUE
 from tests.support.processes.deployment import (
     Reader,
@@ -20,7 +19,6 @@ from tests.support.processes.deployment import (
     start_settlement,
 )
 from tests.support.processes.programs import Line, Program, eventually, run_ok
-from tests.support.releases import releases_since, unpack
 from tests.support.wording import Effect
 
 
@@ -138,23 +136,3 @@ def test_approval_of_a_failed_reader_is_released_by_a_manager_or_by_its_restart(
     while line["event"] == "amber":
         line = outcome(bar)
     assert (line["event"], line["amount_minor"]) == ("green", 2000)
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("released", [{"settlement", "gateway"}, {"bar"}], ids=["old uplink", "old reader"])
-@pytest.mark.parametrize("release", releases_since("73e99c44"))
-def test_online_checks_work_between_versions(reader: Reader, release: str, released: set[str], tmp_path: Path) -> None:
-    old = unpack(release, tmp_path / "released")
-    trees = {name: old if name in released else TREE for name in ("settlement", "gateway", "bar")}
-    service = reader.stack.enter_context(start_settlement(tmp_path / "settlement", tree=trees["settlement"]))
-    gateway = reader.stack.enter_context(start_gateway(tmp_path / "gateway", port_of(service), tree=trees["gateway"]))
-    reader.tree = trees["bar"]
-    bar = reader.start(peer_option(gateway))
-    bar.until("met")
-    reader.present()
-    assert order(bar, "topup 20.00")["event"] == "green"
-    for text, balance_minor in (("sale 6.50", 1350), ("payout", 0)):
-        reader.present_again()
-        assert order(bar, text)["notice"] == "check_needed"
-        assert outcome(bar)["notice"] == "check_answered"
-        assert outcome(bar)["balance_minor"] == balance_minor

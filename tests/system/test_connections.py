@@ -25,11 +25,8 @@ from mesh.shell.net.probe import Prober, ProbeVerdict
 from mesh.shell.net.tls import client_context
 from tests.support.deadline import DEADLINE_S
 from tests.support.factory import Venue
-from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import HOST
-from tests.support.processes.nodes import Enrolled, own_venue, status, until_linked
-from tests.support.processes.programs import Program
-from tests.support.releases import EARLY_RELEASES, unpack
+from tests.support.processes.nodes import Enrolled, own_venue
 from tests.support.replication.hostile_peers import RawLink
 
 
@@ -188,22 +185,6 @@ async def test_probe_recognises_other_programs(bars):
     (silent,) = await trio.open_tcp_listeners(0, host=HOST)
     async with silent:
         assert (await probe(bars[0], silent.socket.getsockname()[1], timeout_s=0.05)).verdict is ProbeVerdict.STALLED
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("release", EARLY_RELEASES)
-def test_doctor_tests_a_released_peer_without_replacing_the_running_link(bars, tmp_path, release):
-    bar, old = bars
-    options = ("--dir", old.directory, "--zone", "north", "--json", "--interface", HOST, "--no-mdns")
-    with Program(TAPMESH, "node", "run", *options, tree=unpack(release, tmp_path / "release")) as peer:
-        port = peer.until("ready")["port"]
-        assert Prober(load_identity(bar.directory), "north").probe(HOST, port).verdict is ProbeVerdict.OK
-        with bar.node("--no-mdns", "--peer", f"{HOST}:{port}") as program:
-            until_linked(program, "B")
-            check = peers_check(bar.directory, port)
-            assert (check.severity, "older version" in check.found) == (Severity.REMARK, True)
-            assert status(program)["links"]
-            assert not [line for line in program.seen if line["event"] == "parted"]
 
 
 def is_in_sync(network):

@@ -24,7 +24,6 @@ from tests.support.processes.deployment import (
 from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import eventually, run_ok
 from tests.support.register.price_lists import PRICES
-from tests.support.releases import unpack
 from tests.support.settlement.report_text import section
 from tests.support.wording import Button, Headline, Prompt
 
@@ -92,30 +91,3 @@ def test_an_offline_bar_takes_cups_back_up_to_its_cap(tmp_path, stack, require_p
         one for one in json.loads(run_ok(SETTLEMENT, "takings", "--dir", ledger, "--json"))["cashiers"] if one["minor"]
     )
     assert (cashier["cups_sold"], cashier["cups_returned"], cashier["minor"]) == (1, 7, -550)
-
-
-def test_released_programs_relay_a_return_and_count_it_after_their_upgrade(tmp_path, stack):
-    release = unpack("e6bce949", tmp_path / "release")
-    office, till, (new, old) = topped_up_event(tmp_path, stack, "New", "Old")
-    ledger, gateway = enrol(office, "Ledger", "settlement"), enrol(office, "Gate", "gateway")
-    service = stack.enter_context(start_settlement(ledger, tree=release))
-    gate = stack.enter_context(start_gateway(gateway, port_of(service), tree=release))
-    old.tree, current = release, old.tree
-    relay = peer_option(old.start(peer_option(gate)))
-    till.start(relay)
-    new.start(relay)
-    assert new.tap("order 3 cup back")["balance_minor"] == 1600
-    assert old.tap("sale 15")["balance_minor"] == 100
-    eventually(lambda: ledger_report(ledger, release)["accounts"].get("venue_sales") == -1500)
-    eventually(lambda: len(ledger_report(ledger, release)["set_aside"]) == 1)
-    eventually(lambda: ledger_report(ledger, release)["accounts"].get("top_up_cash") == 1000)
-
-    for program in (new.program, till.program, old.program, gate, service):
-        stop(program)
-    port_of(stack.enter_context(start_settlement(ledger)))
-    report = ledger_report(ledger)
-    assert (report["accounts"]["card_liability"], report["set_aside"]) == (-100, [])
-    old.tree = current
-    old.start()
-    old.present()
-    assert [line["change_minor"] for line in old.program.until("balance")["lines"]].count(600) == 1

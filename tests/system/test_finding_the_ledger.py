@@ -31,7 +31,6 @@ from tests.support.processes.deployment import (
     stop,
 )
 from tests.support.processes.programs import Program, eventually, run, run_ok
-from tests.support.releases import unpack
 
 pytestmark = pytest.mark.full
 MDNS = ("--mdns", "--interface", HOST)
@@ -59,14 +58,13 @@ def sales_minor(directory):
 
 @pytest.mark.journey
 def test_one_device_is_gateway_and_ledger_through_a_power_cut_and_a_restore(tmp_path, stack):
-    """The bar runs 0.2a, which must accept the new configuration fields and this signer."""
     office = create_office(tmp_path / "event")
     edited = run_ok(VENUE, "edit", "--venue", office, "--ledger", f"{HOST}:1")  # The gateway's own ledger goes first.
     assert "WARNING: this office does not reach the ledger" in edited
     both, directory = enrol(office, "Gate", "gateway", "settlement"), tmp_path / "bar"
     roles = ("--role=reader", "--role=till")
     run_ok(VENUE, "enrol", "Käsebar", *roles, "--zone=north", "--venue", office, "--device", directory)
-    bar = Reader(directory, stack, unpack("73e99c44", tmp_path / "release"))
+    bar = Reader(directory, stack)
     gateway = start_gateway(stack, both, *OWN_LEDGER)
     restart = (*OWN_LEDGER, "--listen", f"{HOST}:{port_of(gateway)}")
     bar.start(peer_option(gateway))

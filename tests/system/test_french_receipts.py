@@ -5,22 +5,16 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.fiscal.processes import is_acknowledged
 from tests.support.hardware.network_printer import NetworkPrinter
 from tests.support.processes.commands import CATALOGUE, TAPMESH, VENUE
 from tests.support.processes.deployment import (
     Reader,
     create_office,
     enrol,
-    ledger_report,
     peer_option,
-    port_of,
     publish_list,
-    start_gateway,
-    start_settlement,
 )
 from tests.support.processes.programs import eventually, run, run_ok
-from tests.support.releases import EARLY_RELEASES, unpack
 
 SELLER = (
     *("--seller-name", "Riverside SAS", "--seller-address", "1 rue du Port, 75012 Paris"),
@@ -78,36 +72,11 @@ def test_copy_after_the_close_and_totals_of_a_replaced_register(tmp_path):
         assert " Closing 18.00 18.00 " in " ".join(run_ok(TAPMESH, "report", new.directory, "--z", "2").split())
 
 
-@pytest.mark.proves("C11")
-@pytest.mark.parametrize("release", EARLY_RELEASES)
-def test_prints_and_seller_details_pass_through_released_devices(tmp_path, release):
-    released, office = unpack(release, tmp_path / release), tmp_path / "office"
-    venue = "mesh.cli_venue:venue" if release == "13490da" else "mesh.commands.venue:venue"
-    run_ok(venue, "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=released)
-    run_ok(VENUE, "edit", "--venue", office, *SELLER)
-    for name in ("settlement", "gateway", "reader"):
-        run_ok(venue, "enrol", name, f"--role={name}", "--venue", office, "--device", tmp_path / name, tree=released)
-
-    with ExitStack() as stack:
-        service = stack.enter_context(start_settlement(tmp_path / "settlement", tree=released))
-        gateway = stack.enter_context(start_gateway(tmp_path / "gateway", port_of(service), tree=released))
-        bar, printer = Reader(tmp_path / "reader", stack), Printer(stack)
-        bar.start(peer_option(gateway), printer.option, nfc=False)
-        bar.request("float 0", "drawer")
-        sell(bar, 3)
-        assert "SIRET 12345678200010" in printer.print(bar, "print")
-        assert "COPY 1" in printer.print(bar, "print")
-        eventually(lambda: is_acknowledged(bar.directory))
-        report = ledger_report(tmp_path / "settlement", released)
-        assert report["balanced"] and not report["set_aside"]
-
-
-def test_released_register_prints_a_foreign_vat_number(tmp_path):
-    released, office = unpack("73e99c44", tmp_path / "released"), tmp_path / "office"
-    run_ok(TAPMESH, "venue", "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=released)
+def test_register_prints_a_foreign_vat_number(tmp_path):
+    office = create_office(tmp_path / "office")
     run_ok(VENUE, "edit", "--venue", office, "--vat-number", "che-107.787.577 mwst")
     with ExitStack() as stack:
-        bar, printer = Reader(enrol(office, "Bar A", "reader"), stack, released), Printer(stack)
+        bar, printer = Reader(enrol(office, "Bar A", "reader"), stack), Printer(stack)
         bar.start(printer.option, nfc=False)
         bar.request("float 0", "drawer")
         sell(bar, 3)

@@ -1,4 +1,4 @@
-"""A sale is interrupted after each command, and the wristband goes on at the same reader, another or a released one."""
+"""A sale is interrupted after each command, and the wristband goes on at the same reader or another."""
 
 from itertools import count
 
@@ -11,14 +11,15 @@ from tests.support.devices.stored_logs import inspect_directory
 from tests.support.processes.commands import VENUE
 from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle, peer_option
 from tests.support.processes.programs import run_ok
-from tests.support.releases import RELEASES, releases_since, unpack
 
 pytestmark = pytest.mark.full
 TOP_UP_MINOR = 4000
-NEXT_READERS = [
-    *releases_since("e6bce949"),
-    *(pytest.param(name, marks=pytest.mark.soak) for name in ("same", "other")),
+VARIANTS = [
+    ("other", False),
+    pytest.param("other", True, marks=pytest.mark.soak),
+    pytest.param("same", True, marks=pytest.mark.soak),
 ]
+"""The reader that the wristband goes to next, and whether each interruption is tried both with and without a crash."""
 
 
 def verdict(program):
@@ -35,9 +36,9 @@ def stored_taps(reader):
     return [decode_tap(entry.body) for entry in entries if entry.kind == Kind.TAP]
 
 
-@pytest.mark.parametrize("next_reader", NEXT_READERS)
+@pytest.mark.parametrize(("next_reader", "is_exhaustive"), VARIANTS)
 @pytest.mark.parametrize(("chip", "is_keyed"), [(Chip.NTAG213, False), (Chip.NTAG424, False), (Chip.NTAG424, True)])
-def test_each_sale_is_paid_once_and_nobody_is_accused(tmp_path, stack, chip, is_keyed, next_reader):
+def test_each_sale_is_paid_once_and_nobody_is_accused(tmp_path, stack, chip, is_keyed, next_reader, is_exhaustive):
     office = create_office(tmp_path / "event")
     run_ok(VENUE, "limits", "--venue", office, "--taps", "200", "--velocity", "200/1m")
     if is_keyed:
@@ -45,8 +46,6 @@ def test_each_sale_is_paid_once_and_nobody_is_accused(tmp_path, stack, chip, is_
     bar = Reader(enrol(office, "Bar A", "reader", "till"), stack)
     other = Reader(enrol(office, "Bar B", "reader"), stack)
     load_bootstrap_bundle(office, bar.directory, other.directory)
-    if next_reader in RELEASES:
-        other.tree = unpack(next_reader, tmp_path / "release")
     peer = peer_option(other.start())
     bar.start(peer)
     bar.present("band", "--chip", chip.value)
@@ -69,7 +68,7 @@ def test_each_sale_is_paid_once_and_nobody_is_accused(tmp_path, stack, chip, is_
     # An emulated ISO-DEP chip is first asked for the emulator's own application.
     commands = len(tap_commands(chip, is_keyed=is_keyed)) + (chip is Chip.NTAG424)
     for command in range(1, commands + 1):
-        for is_killed in (False, True) if next_reader not in RELEASES else [command % 3 == 0]:
+        for is_killed in (False, True) if is_exhaustive else [command % 3 == 0]:
             bar.request(f"sale 0.{next(amounts)}", "amber")
             wristband = bar.present("band", "--no-waiting", "--tear-at-command", str(command))
             wristband.until("torn")

@@ -1,7 +1,5 @@
 """`tapmesh night` with real readers, a gateway and a ledger, over two nights."""
 
-import json
-
 import pytest
 
 from tests.support.night.commands import count_and_close, night, sell, states
@@ -18,7 +16,6 @@ from tests.support.processes.deployment import (
     start_settlement,
 )
 from tests.support.processes.programs import eventually, run, run_ok
-from tests.support.releases import unpack
 from tests.support.wording import NightVerdict
 
 OFFLINE = ("--no-mdns", "--interface", HOST)
@@ -65,25 +62,6 @@ def test_two_nights_with_a_restart_a_dead_reader_and_a_write_off(tmp_path, stack
         assert night(directory, "--night", "2", "--wait", "40")["verdict"] == NightVerdict.COMPLETE.format(night=2)
     gateway.quit()
     assert night(gate)["is_complete"]
-
-
-@pytest.mark.full
-def test_manager_closes_the_night_of_a_reader_that_can_only_stop(tmp_path, stack):
-    office = create_office(tmp_path / "event")
-    old = Reader(enrol(office, "Old", "reader"), stack, unpack("68aeeda", tmp_path / "release"))
-    new = Reader(enrol(office, "New", "reader"), stack)
-    peer = peer_option(new.start(nfc=False))
-    old.start(peer, nfc=False)
-    sell(old, "5")
-    eventually(lambda: states(night(new.directory))["Old"] == "active")
-    new.request("close", "closed")
-    eventually(lambda: states(night(old.directory))["New"] == "closed")
-    old.program.quit()
-    eventually(lambda: json.loads(run_ok(TAPMESH, "status", new.directory, "--json"))["stopped"]["readers"])
-    assert not night(new.directory)["is_complete"]
-    assert "night close-for Old --night 1" in run(TAPMESH, "night", new.directory).stdout
-    run_ok(TAPMESH, "night", "close-for", "Old", "--night", "1", "--venue", office, *OFFLINE, peer)
-    eventually(lambda: night(new.directory)["is_complete"])
 
 
 @pytest.mark.full

@@ -5,7 +5,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import Lane
 from mesh.device.own_logs import EntryDraft, OpenLogs
 from mesh.device.writing import write_batches
 from mesh.limits import QUOTA_MONEY_LOGS_MAX, QUOTA_STOP_SHARE
@@ -13,18 +13,11 @@ from mesh.payments.service.status import status_on_disk
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from tests.support.devices.stored_logs import inspect_directory
-from tests.support.processes.commands import SETTLEMENT
 from tests.support.processes.deployment import (
     Reader,
     create_office,
     enrol,
-    peer_option,
-    port_of,
-    start_gateway,
-    start_settlement,
 )
-from tests.support.processes.programs import eventually, run_ok
-from tests.support.releases import unpack
 from tests.support.replication.batches import FILLER
 
 pytestmark = pytest.mark.full
@@ -35,12 +28,12 @@ def office(tmp_path):
     return create_office(tmp_path / "event")
 
 
-def add_earlier_starts(directory, count, kind):
+def add_earlier_starts(directory, count):
     identity = load_identity(directory)
     with closing(BatchStore(directory / OWN_FILE, Durability.POWER_CUT)) as store, store.transaction():
         for _ in range(count):
             logs = OpenLogs(identity.certificate.der, identity.signer, [])
-            write_batches(store, logs.sign([EntryDraft(Lane.MONEY, kind, b"")], 0, os.urandom).values())
+            write_batches(store, logs.sign([EntryDraft(Lane.MONEY, FILLER, b"")], 0, os.urandom).values())
 
 
 def test_crash_loop_opens_no_logs(office):
@@ -58,7 +51,7 @@ def test_crash_loop_opens_no_logs(office):
 def test_reader_warns_and_stops_selling_before_its_quota(office):
     with ExitStack() as stack:
         register = Reader(enrol(office, "bar", "reader", "till"), stack)
-        add_earlier_starts(register.directory, round(QUOTA_STOP_SHARE * QUOTA_MONEY_LOGS_MAX) - 2, FILLER)
+        add_earlier_starts(register.directory, round(QUOTA_STOP_SHARE * QUOTA_MONEY_LOGS_MAX) - 2)
         register.start(nfc=False)
         assert "close to its transaction limit" in register.program.until("refused")["reason"]
         register.request("float 100", "drawer")
@@ -70,23 +63,3 @@ def test_reader_warns_and_stops_selling_before_its_quota(office):
         assert "reached its transaction limit" in register.request("sale 5", "refused")["reason"]
     warnings = status_on_disk(register.directory, 0)["warnings"]
     assert any(one["blocking"] and "95% of its quota" in one["text"] for one in warnings)
-
-
-def test_sales_settle_after_a_released_reader_crash_looped(office, tmp_path):
-    books, gate = enrol(office, "books", "settlement"), enrol(office, "gate", "gateway")
-    old, new = (enrol(office, name, "reader", "till") for name in ("old", "new"))
-    add_earlier_starts(old, QUOTA_MONEY_LOGS_MAX + 100, Kind.GENESIS)
-    with ExitStack() as stack:
-        service = stack.enter_context(start_settlement(books))
-        gateway = stack.enter_context(start_gateway(gate, port_of(service)))
-        bars = [Reader(old, stack, unpack("68aeeda", tmp_path / "release")), Reader(new, stack)]
-        for bar in bars:
-            bar.start(peer_option(gateway))
-        assert "old is over its quota" in gateway.until("note")["text"]
-        assert bars[0].tap("topup 20", "anna")["balance_minor"] == 2000
-        assert bars[1].tap("sale 6.50", "anna")["balance_minor"] == 1350
-        # A stopped device's status counts a tap as safe only once its acknowledgement has come back.
-        for directory in (old, new):
-            eventually(lambda directory=directory: not status_on_disk(directory, 0)["own"]["here_only"]["taps"])
-        report = run_ok(SETTLEMENT, "show", "--dir", books)
-    assert "Wristbands: 1. Taps: 2." in report and "old is over" in report

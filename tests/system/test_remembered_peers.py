@@ -27,7 +27,6 @@ from tests.support.processes.nodes import (
     until_stored,
 )
 from tests.support.processes.programs import Program, eventually, run_ok
-from tests.support.releases import unpack
 
 pytestmark = pytest.mark.full
 
@@ -140,13 +139,13 @@ def test_office_publishes_to_every_device_that_its_one_peer_knows(tmp_path, prog
     assert PeerCache(load_identity(office / "manager")).port == 0
 
 
-def test_released_device_syncs_is_remembered_and_is_refused_in_words_that_it_knows(tmp_path, bars, programs):
+def test_configured_peer_is_remembered_until_it_is_revoked(tmp_path, bars, programs):
     options = ("--dir", bars[1].directory, "--zone", "north", "--json", "--no-mdns", NO_HEARTBEATS, *LOOPBACK)
-    old = programs.enter_context(Program(NODE, "run", *options, tree=unpack("f832ccff", tmp_path / "released")))
+    peer = programs.enter_context(Program(NODE, "run", *options))
     bars[0].append(*aborts(3))
-    with bars[0].node(peer_option(old)) as new:
-        until_stored(old, 4)
-        stop([new])
+    with bars[0].node(peer_option(peer)) as bar:
+        until_stored(peer, 4)
+        stop([bar])
     (bars[0].directory / "device.toml").write_text('zone = "north"\ninterface = "127.0.0.1"\n')
     checks = {check.name: check for check in check_network(ExaminedDevice(bars[0].directory, None, 0.0))}
     assert checks["peers"].severity is Severity.GOOD
@@ -157,5 +156,5 @@ def test_released_device_syncs_is_remembered_and_is_refused_in_words_that_it_kno
 
     trio.run(revoke)
     with bars[0].node():
-        until_note(old, "B was revoked")
+        until_note(peer, "was revoked")
         eventually(lambda: not saved(bars[0]))

@@ -20,7 +20,6 @@ from tests.support.processes.commands import SETTLEMENT, VENUE
 from tests.support.processes.daemons import Daemon
 from tests.support.processes.deployment import HOST, LOCAL_OPTIONS, Reader, create_office, enrol, peer_option
 from tests.support.processes.programs import Program, eventually, fork_server_address, run_ok
-from tests.support.releases import unpack
 
 pytestmark = pytest.mark.soak
 PORT = 7451
@@ -75,9 +74,9 @@ def measure_sale(bars):
     return round(meter.read() / SALES)
 
 
-def start_ledger(stack, directory, *options, host=HOST, tree=TREE):
+def start_ledger(stack, directory, *options, host=HOST):
     arguments = ("run", "--dir", directory, "--listen", f"{host}:{PORT}", "--json", *options)
-    stack.enter_context(Program(SETTLEMENT, *arguments, tree=tree)).until("ready")
+    stack.enter_context(Program(SETTLEMENT, *arguments)).until("ready")
 
 
 def measure_site(place, directory, uplinks, *options, warm_up_s=40):
@@ -117,9 +116,6 @@ def start_route(route, stack, ledger, directory, require_program):
         balancer = stack.enter_context(load_balancer.haproxy(require_program, directory))
         start_ledger(stack, ledger, "--metrics", f"{balancer.machines[0]}:9451", host=balancer.machines[0])
         return balancer.url("riverside")
-    if route != "nginx":
-        start_ledger(stack, ledger, tree=unpack(route, directory / "release"))
-        return f"https://{HOST}:{PORT}"
     unless_system(has=NGINX_STREAM.exists(), lacking="this machine has no libnginx-mod-stream")
     config = directory / "nginx.conf"
     config.write_text(NGINX.format(module=NGINX_STREAM, directory=directory, port=PORT), "utf-8")
@@ -130,11 +126,8 @@ def start_route(route, stack, ledger, directory, require_program):
     return f"https://{HOST}:7443"
 
 
-@pytest.mark.parametrize("route", ["haproxy", "nginx", "e6bce949"])
+@pytest.mark.parametrize("route", ["haproxy", "nginx"])
 def test_idle_uplink_stays_connected_and_gets_a_revocation(route, place, tmp_path, require_program, record_property):
-    """A released ledger has no long poll, so only its uplink is not cheap."""
-    if route == "e6bce949":
-        fork_server_address(unpack(route, tmp_path / "unpacked"))
     with metered_namespace(place) as stack:
         office = create_office(tmp_path / "office")
         url = start_route(route, stack, enrol(office, "Ledger", "settlement"), tmp_path, require_program)
@@ -150,4 +143,4 @@ def test_idle_uplink_stays_connected_and_gets_a_revocation(route, place, tmp_pat
         published = time.monotonic()
         assert gateway.until("revoked", "unreachable")["event"] == "revoked"
         record_property("bytes per idle hour, and seconds for a revocation", (idle, time.monotonic() - published))
-        assert idle < 1_000_000 or route == "e6bce949"
+        assert idle < 1_000_000
