@@ -27,10 +27,8 @@ NIGHTS_MAX: Final = 1000
 # --- Sync (protocol) --------------------------------------------------------------------------------------------
 FRAME_BYTES_MAX: Final = 1024 * 1024
 """Excludes the 4-byte length prefix."""
-HELLO_FRAME_BYTES_MAX: Final = 1024
-"""The frame limit until the peer's hello is accepted."""
-REVOCATION_FRAME_BYTES_MAX: Final = ENTRY_BODY_BYTES_MAX + 16
-"""The same on an extended link, where a revocation may arrive instead of the hello."""
+HELLO_FRAME_BYTES_MAX: Final = ENTRY_BODY_BYTES_MAX + 16
+"""The frame limit until the peer's hello is accepted. A revocation may arrive before that."""
 BATCH_ENTRIES_MAX: Final = 512
 BATCH_BYTES_MAX: Final = 256 * 1024
 """A batch ends at whichever limit it reaches first. A single entry always fits."""
@@ -50,7 +48,7 @@ only if a later cutoff makes it valid.
 """
 WANTS_IN_FLIGHT_PER_LINK_MAX: Final = 4096
 LOGS_MAX: Final = 65_536
-"""Logs in one heads response, and that a peer may advertise beyond ours. Released versions store no more."""
+"""Logs in one heads response, and that a peer may advertise beyond ours."""
 CHAINED_LOGS_MAX: Final = 200_000
 """Logs that a peer may advertise beyond ours in a chained mesh. Their summaries fit in `OUTBOX_BYTES_MAX`."""
 NAME_CHARS_MAX: Final = 64

@@ -26,7 +26,7 @@ from mesh.payments.running.device import Device, open_device
 from mesh.replication.messages import Announce, Hello, Want, encode_message
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.net.tls import client_context
+from mesh.shell.net.tls import INSTANCE_BYTES, LINK_PROTOCOL, client_context
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from tests.support.factory import EnrolledDevice, Venue
 from tools.results import write_result
@@ -66,7 +66,10 @@ class Attacker:
         context = client_context(load_identity(device))
         if not verify_server:
             context.verify_mode = 0  # type: ignore[assignment]
-        return trio.SSLStream(await trio.open_tcp_stream("127.0.0.1", self.port), context)
+        context.set_alpn_protocols([LINK_PROTOCOL])
+        stream = trio.SSLStream(await trio.open_tcp_stream("127.0.0.1", self.port), context)
+        await stream.send_all(bytes(INSTANCE_BYTES))
+        return stream
 
     async def send_repeatedly(self, data: bytes, name: str = "mallory") -> None:
         """Repeatedly connect, send `data` and wait up to a second for the victim to disconnect."""

@@ -1,9 +1,9 @@
 """Zones: areas of a venue whose devices can reach each other directly, such as bars behind one access point.
 
 Zones are a preference: any two devices may link, and most links stay within a zone. Any enrolled device can claim any
-zone, so they are not a security boundary. Only earlier releases, and devices with `separate_zones`, refuse other zones.
+zone, so they are not a security boundary. Only devices with `separate_zones` refuse other zones.
 
-Zone names may use any script. Devices exchange an ASCII form, because earlier versions reject anything else.
+Zone names may use any script. Devices exchange an ASCII form, the only one that a hello or a DNS record may carry.
 """
 
 import hashlib

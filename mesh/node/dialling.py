@@ -7,12 +7,11 @@ from typing import Final
 import trio
 
 from mesh.errors import LocalError, PeerError
-from mesh.limits import REPLICA_SYNC_S
 from mesh.node.host import IndexHost
 from mesh.node.syncing import wait_readable
 from mesh.replication.barrier import POLL_S, Barrier
 from mesh.replication.close_reasons import REPLACED, Cause
-from mesh.replication.flush import DURABLE, request_flush
+from mesh.replication.flush import request_flush
 from mesh.shell.net.causes import describe_dial_error
 from mesh.shell.net.link import Link
 from mesh.shell.net.network import Endpoint, LinkInterrupted
@@ -77,10 +76,7 @@ async def _flush_peer(host: IndexHost, link: Link) -> None:
     peer.flush_requests += 1
     number = peer.flush_requests
     surveyor.send(link.number, request_flush(number))
-    await _poll(host, link, lambda: peer.flush_reply.seq >= number)
-    if peer.flush_reply.id != DURABLE:  # An earlier release flushes only periodically.
-        await trio.sleep(2 * REPLICA_SYNC_S)
-        _require_open(link)
+    await _poll(host, link, lambda: peer.flushes_confirmed >= number)
 
 
 async def _poll(

@@ -49,7 +49,6 @@ type Effect = CandidateFound | CandidateLost | Share
 class _Link:
     node: str
     route: Route
-    is_extended: bool
     is_introduced: bool = False
 
 
@@ -125,19 +124,15 @@ class AddressBook:
         self._announced_last.discard(node)
         return self._offer([node])
 
-    def on_ready(self, link: int, node: str, zone: str, route: Route, *, is_extended: bool) -> list[Effect]:
-        """Handle an accepted hello. `is_extended` is False for an earlier release, which exchanges no contacts."""
-        self._links[link] = _Link(node, route, is_extended)
-        if is_extended:
-            is_public = not self._is_transient and (self._discovers or route.port is None)
-            own = [replace(self._own, addresses=route.own[: limits.CONTACT_ADDRESSES_MAX])] if is_public else []
-            by_zone: dict[str, list[Contact]] = {}
-            for contact in sorted(self.confirmed(), key=lambda contact: contact.is_gateway)[::-1]:
-                by_zone.setdefault(contact.zone, []).append(contact)
-            return self._share(link, [*own, *_interleave(by_zone.values())])
-        known = self._discovered.get(node) or self._confirmed.get(node) or Contact(node, zone, ())
-        port = route.port or next((port for _, port in known.addresses), None)
-        return [] if port is None else self._confirm(replace(known, zone=zone, addresses=((route.host, port),)))
+    def on_ready(self, link: int, node: str, route: Route) -> list[Effect]:
+        """Handle an accepted hello."""
+        self._links[link] = _Link(node, route)
+        is_public = not self._is_transient and (self._discovers or route.port is None)
+        own = [replace(self._own, addresses=route.own[: limits.CONTACT_ADDRESSES_MAX])] if is_public else []
+        by_zone: dict[str, list[Contact]] = {}
+        for contact in sorted(self.confirmed(), key=lambda contact: contact.is_gateway)[::-1]:
+            by_zone.setdefault(contact.zone, []).append(contact)
+        return self._share(link, [*own, *_interleave(by_zone.values())])
 
     def on_contacts(self, link: int, contacts: Iterable[Contact]) -> list[Effect]:
         """Handle a peer's `Contacts` message."""
@@ -217,7 +212,7 @@ class AddressBook:
     def _share(self, link: int, contacts: Iterable[Contact]) -> list[Effect]:
         state = self._links[link]
         useful = tuple(contact for contact in _valid_on(state.route, contacts) if contact.node != state.node)
-        return [Share(link, Contacts(useful[: limits.SHARED_CONTACTS_MAX]))] if useful and state.is_extended else []
+        return [Share(link, Contacts(useful[: limits.SHARED_CONTACTS_MAX]))] if useful else []
 
     def _offer(self, nodes: Iterable[str]) -> list[Effect]:
         """Return the overlay's events for nodes that may have changed. A repeated address must not end a backoff."""

@@ -46,14 +46,14 @@ SUMMARIES_PER_S: Final = 500
 CATCH_UP_PAUSE_S: Final = 0.25
 """Polling interval for links that are catching up. They are also polled after every event."""
 LOGS_PER_FRAME: Final = 1024
-"""Summaries per frame. Earlier releases also split their digests at this number."""
+"""Summaries per frame."""
 DIGESTS_PER_FRAME: Final = FRONTIER_LOGS_PER_FRAME_MAX
 """Target number of digests per frame. A larger bucket gets its own frames."""
 NEXT_FRAME_S: Final = 0.25
 """Time to wait for the next frame after one that may not have been the last of its step."""
 OVERSIZED_ENTRIES: Final = 32_768
 """A log that lacks this many entries is requested last, unless it is known to carry money. It is almost certainly a
-gateway's acknowledgements, which a peer of an earlier release would send before any tap.
+gateway's acknowledgements, and must not delay any tap.
 """
 
 

@@ -2,7 +2,7 @@
 
 A :class:`Barrier` covers one link. A :class:`NamedBarrier` covers any path to a device: its request is flooded, and the
 reply retraces the path. Each node passes a barrier with the sender of either before it acts on it, so the entries have
-travelled ahead of them. Both are a `Want` for a reserved log id, which an earlier release does not relay.
+travelled ahead of them. Both are a `Want` for a reserved log id.
 """
 
 import hashlib

@@ -1,4 +1,4 @@
-"""Why a link closed. A `Bye` carries the cause as text, which released peers compare, so that text never changes."""
+"""Why a link closed. A `Bye` carries the cause as text, which the peer parses, so that text never changes."""
 
 import re
 from dataclasses import dataclass
@@ -65,7 +65,7 @@ class CloseReason:
         if self.cause is not Cause.WRONG_ZONE:
             return self.cause.explanation.format(*self.details, closer=closer, reported=reported)
         zones = self.cause.explanation.format(*self.details if self.is_from_peer else reversed(self.details))
-        return f"{zones}; {'it runs an older version or' if self.is_from_peer else closer} has separate_zones set"
+        return f"{zones}; {closer} has separate_zones set"
 
 
 def parse_bye(text: str) -> CloseReason:

@@ -26,8 +26,6 @@ class LinkUp:
 
     link: int
     peer: DeviceCertificate
-    is_extended: bool = False
-    """True if the peer understands `Contacts` and `RevocationNotice`. Earlier releases would close the link."""
 
 
 @dataclass(frozen=True, slots=True)

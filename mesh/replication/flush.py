@@ -1,6 +1,6 @@
 """A flush request asks a peer to make all its entries durable. A `DurableAck` covers only the recipient's own logs.
 
-It is a `Want` for a reserved log id, so an earlier release answers it with a `Missing` for the same target.
+It is a `Want` for a reserved log id, and the confirmation is a `Missing` with the request's number.
 """
 
 from typing import Final

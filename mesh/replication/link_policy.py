@@ -62,8 +62,8 @@ class Connection:
     """An authenticated connection that is not a link yet."""
 
     peer: DeviceCertificate
-    instance: bytes | None
-    """The instance id of the peer's process; None for earlier releases."""
+    instance: bytes
+    """The instance id of the peer's process."""
     candidate: str | None
     """The name that this device dialled, or None for an inbound connection."""
 

@@ -167,14 +167,14 @@ class DurableAck:
 
 @dataclass(frozen=True, slots=True)
 class Contacts:
-    """The addresses of the sender and of devices that it has linked to. Only on extended links."""
+    """The addresses of the sender and of devices that it has linked to."""
 
     contacts: tuple[Contact, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class RevocationNotice:
-    """The root-signed revocation of the receiver, sent before the `Bye`. Only on extended links."""
+    """The root-signed revocation of the receiver, sent before the `Bye`."""
 
     statement: bytes
 

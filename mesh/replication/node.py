@@ -307,10 +307,10 @@ class Node:
         effects.append(events.Close(link_id, reason, blame_peer))
 
     def _link_up(self, event: events.LinkUp, now: float, effects: list[Effect]) -> None:
-        link_id, peer, session = event.link, event.peer, Session(self._root.venue_id, is_extended=event.is_extended)
+        link_id, peer, session = event.link, event.peer, Session(self._root.venue_id)
         self._links[link_id] = PeerState(peer, session, now, now)
         self._timer_at = min(self._timer_at, now + KEEPALIVE_S)
-        effects += build_notices(link_id, session, self._identity.serial, self.revocations)
+        effects += build_notices(link_id, self._identity.serial, self.revocations)
         if peer.serial in self.revocations:
             self._refuse_revoked(link_id, effects)
         elif not self._adopts_zone_of(peer):
@@ -336,12 +336,12 @@ class Node:
         ]
         for link_id in sorted(revoked_links):
             self._refuse_revoked(link_id, effects)
-        for link_id, link in self._links.items():
-            effects += build_notices(link_id, link.session, self._identity.serial, self.revocations)
+        for link_id in self._links:
+            effects += build_notices(link_id, self._identity.serial, self.revocations)
 
     def _refuse_revoked(self, link_id: int, effects: list[Effect]) -> None:
         link = self._links[link_id]
-        effects += build_notices(link_id, link.session, link.peer.serial, self.revocations)
+        effects += build_notices(link_id, link.peer.serial, self.revocations)
         self._drop(link_id, CloseReason(Cause.REVOKED, (link.peer.name,)), effects)
 
     def _forget(self, link_id: int) -> None:

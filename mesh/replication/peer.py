@@ -4,7 +4,7 @@ import math
 from dataclasses import dataclass, field
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.entry import NO_PREV, Position
+from mesh.core.entry import Position
 from mesh.replication.messages import Digest
 from mesh.replication.session import Session
 
@@ -33,7 +33,7 @@ class PeerState:
     digest: Digest | None = None
     """The peer's latest digest, since its first survey."""
     flush_requests: int = 0
-    flush_reply: Position = Position(0, NO_PREV)  # noqa: RUF009  (immutable)
+    flushes_confirmed: int = 0
     """The target in the peer's latest answer to a flush request."""
     served_at: float = -math.inf
     """Time at which the peer last delivered part of a backlog, as opposed to live entries."""

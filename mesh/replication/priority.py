@@ -29,7 +29,7 @@ BACKGROUND_LOG_ENTRIES: Final = 32
 
 
 class Priority(IntEnum):
-    """The transfer class of a log, lowest value first. Released devices reject any other value from a ledger."""
+    """The transfer class of a log, lowest value first. A ledger's list of changes carries these values."""
 
     CONTROL = 0
     MONEY = 1

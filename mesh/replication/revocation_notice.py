@@ -8,12 +8,11 @@ from mesh.core.revocation import Revocations, RevocationStatement, parse_revocat
 from mesh.errors import PeerError
 from mesh.replication.events import Send
 from mesh.replication.messages import RevocationNotice, encode_message
-from mesh.replication.session import Session
 
 
-def build_notices(link: int, session: Session, serial: int, revocations: Revocations) -> list[Send]:
-    """Return a notice if `serial` is revoked, except for an earlier release, which would close the link."""
-    if serial in revocations and session.is_extended:
+def build_notices(link: int, serial: int, revocations: Revocations) -> list[Send]:
+    """Return a notice if `serial` is revoked."""
+    if serial in revocations:
         return [Send(link, encode_message(RevocationNotice(revocations.holding(serial)[0].body)))]
     return []
 

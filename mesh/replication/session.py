@@ -1,10 +1,9 @@
 """Framing and handshake state of one link: bytes in, messages out. `TRANSITIONS` encodes these rules:
 
-* The first frame in each direction is a hello for this venue and protocol version. Until it is accepted, frames are
-  limited to `HELLO_FRAME_BYTES_MAX`.
+* The first frame in each direction is a hello for this venue and protocol version. Only a revocation or a bye may
+  precede it. Until it is accepted, frames are limited to `HELLO_FRAME_BYTES_MAX`.
 * After that, every other message is legal at any time, because anti-entropy can restart whenever digests differ.
 * A second hello, or anything after a bye, is a protocol violation.
-* An *extended* link, which both ends negotiated, also carries contacts, clocks, and a revocation even before the hello.
 
 No state survives the connection. :mod:`.node` interprets the messages.
 """
@@ -13,7 +12,7 @@ from enum import Enum, auto
 from typing import Final
 
 from mesh.errors import PeerError
-from mesh.limits import FRAME_BYTES_MAX, HELLO_FRAME_BYTES_MAX, REVOCATION_FRAME_BYTES_MAX
+from mesh.limits import FRAME_BYTES_MAX, HELLO_FRAME_BYTES_MAX
 from mesh.replication import messages
 from mesh.replication.frontier import EMPTY_QUARANTINE_DIGEST
 
@@ -28,6 +27,7 @@ class SessionState(Enum):
 
 TRANSITIONS: Final[dict[tuple[SessionState, type[messages.Message]], SessionState]] = {
     (SessionState.EXPECT_HELLO, messages.Hello): SessionState.LIVE,
+    (SessionState.EXPECT_HELLO, messages.RevocationNotice): SessionState.EXPECT_HELLO,
     (SessionState.EXPECT_HELLO, messages.Bye): SessionState.CLOSED,
     (SessionState.LIVE, messages.Buckets): SessionState.LIVE,
     (SessionState.LIVE, messages.BucketLogs): SessionState.LIVE,
@@ -41,13 +41,10 @@ TRANSITIONS: Final[dict[tuple[SessionState, type[messages.Message]], SessionStat
     (SessionState.LIVE, messages.Digest): SessionState.LIVE,
     (SessionState.LIVE, messages.Prune): SessionState.LIVE,
     (SessionState.LIVE, messages.DurableAck): SessionState.LIVE,
-    (SessionState.LIVE, messages.Bye): SessionState.CLOSED,
-}
-EXTENDED_TRANSITIONS: Final = TRANSITIONS | {
-    (SessionState.EXPECT_HELLO, messages.RevocationNotice): SessionState.EXPECT_HELLO,
-    (SessionState.LIVE, messages.RevocationNotice): SessionState.LIVE,
     (SessionState.LIVE, messages.Contacts): SessionState.LIVE,
+    (SessionState.LIVE, messages.RevocationNotice): SessionState.LIVE,
     (SessionState.LIVE, messages.Clock): SessionState.LIVE,
+    (SessionState.LIVE, messages.Bye): SessionState.CLOSED,
 }
 
 
@@ -66,10 +63,7 @@ class WrongVenue(PeerError):
 class Session:
     """An incremental parser for one link's incoming frames."""
 
-    def __init__(self, venue_id: bytes, *, is_extended: bool = False) -> None:
-        self.is_extended = is_extended
-        self._transitions = EXTENDED_TRANSITIONS if is_extended else TRANSITIONS
-        self._first_bytes_max = REVOCATION_FRAME_BYTES_MAX if is_extended else HELLO_FRAME_BYTES_MAX
+    def __init__(self, venue_id: bytes) -> None:
         self.state = SessionState.EXPECT_HELLO
         self._venue_id = venue_id
         self._buffer = bytearray()
@@ -105,7 +99,7 @@ class Session:
         if len(self._buffer) - start < 4:
             return None
         length = int.from_bytes(self._buffer[start : start + 4], "big")
-        limit = self._first_bytes_max if self.state is SessionState.EXPECT_HELLO else FRAME_BYTES_MAX
+        limit = HELLO_FRAME_BYTES_MAX if self.state is SessionState.EXPECT_HELLO else FRAME_BYTES_MAX
         if length > limit:
             raise FrameTooLarge(f"a frame of {length} bytes where at most {limit} are allowed")
         end = start + 4 + length
@@ -119,7 +113,7 @@ class Session:
         return max(1, 4 + int.from_bytes(self._buffer[:4], "big") - len(self._buffer))
 
     def _step(self, message: messages.Message) -> None:
-        next_state = self._transitions.get((self.state, type(message)))
+        next_state = TRANSITIONS.get((self.state, type(message)))
         if next_state is None:
             raise UnexpectedMessage(f"a {type(message).__name__} is not allowed while the link is {self.state.name}")
         if isinstance(message, messages.Hello) and message.venue_id != self._venue_id:

@@ -2,13 +2,13 @@
 
 Anti-entropy cannot: a comparison has no final message, and it skips logs that grow while it runs. A survey sends two of
 its messages, each followed by a *ping*: a `Want` for a log that cannot exist. Frames are answered in order, so the
-`Missing` marks the end of the response. Every release answers these messages.
+`Missing` marks the end of the response.
 
 1. `Buckets` yields the buckets that differ.
 2. `BucketLogs` for those yields the peer's heads that differ, and the digests of ours that it does not recognise.
 
 Buckets omit quarantined logs, although a revoked author's may have trusted entries. If those matter, the first ping
-carries the quarantine digest. Where it differs, both ends summarise these logs. Earlier releases ignore it.
+carries the quarantine digest. Where it differs, both ends summarise these logs.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence

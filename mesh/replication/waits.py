@@ -4,7 +4,7 @@ import math
 
 from mesh.replication.barrier import REPLY, REQUEST, BarrierRelay
 from mesh.replication.events import Effect, FlushRequested, LogReleased
-from mesh.replication.flush import FLUSH
+from mesh.replication.flush import DURABLE, FLUSH
 from mesh.replication.holdback import HoldbackQueue
 from mesh.replication.messages import Message, Missing, Want
 from mesh.replication.survey import PING, Surveyor
@@ -22,8 +22,8 @@ class Waits:
     def intercept(self, link: int, message: Message, now: float, effects: list[Effect]) -> bool:
         """Observe a message. Return True if it needs no other handling, being a `Want` for a reserved log id."""
         self.surveyor.on_message(link, message)
-        if isinstance(message, Missing) and message.log_id == FLUSH:
-            self.surveyor.links[link].flush_reply = message.target
+        if isinstance(message, Missing) and message.log_id == FLUSH and message.target.id == DURABLE:
+            self.surveyor.links[link].flushes_confirmed = message.target.seq
         if not isinstance(message, Want) or message.log_id not in {PING.log_id, REQUEST, REPLY, FLUSH}:
             return False
         if message.log_id == PING.log_id:

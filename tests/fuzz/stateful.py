@@ -12,7 +12,7 @@ from mesh.core.chain import encode_batch, validate_batch
 from mesh.core.codec import encode
 from mesh.core.entry import Position, entry_id
 from mesh.errors import PeerError
-from mesh.limits import BRANCHES_PER_LOG_MAX, FRAME_BYTES_MAX, REVOCATION_FRAME_BYTES_MAX
+from mesh.limits import BRANCHES_PER_LOG_MAX, FRAME_BYTES_MAX, HELLO_FRAME_BYTES_MAX
 from mesh.replication import events
 from mesh.replication.frontier import DetachedSegment, LogSummary
 from mesh.replication.messages import (
@@ -51,7 +51,7 @@ class _Decoded:
 
 def _feed_session(stream: bytes, sizes: bytes) -> _Decoded:
     """Feed a session, cycling through the fragment `sizes`, until an error or a `Bye`."""
-    session, heard, at, turn = Session(VENUE.root.venue_id, is_extended=True), _Decoded(), 0, 0
+    session, heard, at, turn = Session(VENUE.root.venue_id), _Decoded(), 0, 0
     while at < len(stream) and session.state is not SessionState.CLOSED:
         size = sizes[turn % len(sizes)] + 1
         wanted = session.wanted_bytes
@@ -64,7 +64,7 @@ def _feed_session(stream: bytes, sizes: bytes) -> _Decoded:
             heard.error = type(error)
             break
         assert not (news and len(chunk) < wanted), "a frame was complete before the bytes that it was said to want"
-        bound = REVOCATION_FRAME_BYTES_MAX if expecting_hello and not news else FRAME_BYTES_MAX
+        bound = HELLO_FRAME_BYTES_MAX if expecting_hello and not news else FRAME_BYTES_MAX
         assert session.buffered_bytes < 4 + bound + size
         heard.messages += news
         heard.left = session.buffered_bytes

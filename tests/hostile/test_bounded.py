@@ -14,7 +14,6 @@ from mesh.limits import (
     HELLO_FRAME_BYTES_MAX,
     LINKS_MAX,
     OUTBOX_BYTES_MAX,
-    REVOCATION_FRAME_BYTES_MAX,
 )
 from mesh.replication.messages import Hello
 from tests.support.factory import LogWriter
@@ -90,18 +89,10 @@ async def test_many_slow_links_hold_no_more_than_one_frame_each(tmp_path: Path) 
 
 
 @pytest.mark.usefixtures("_no_gathering")
-async def test_stranger_inside_tls_holds_a_kilobyte(tmp_path: Path) -> None:
+async def test_stranger_inside_tls_holds_no_more_than_a_revocation(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         within, beyond = [await at.link(at.attacker()) for _ in range(2)]
         await expect_frame_limit(at, HELLO_FRAME_BYTES_MAX, within=[within], beyond=[beyond])
-        await at.expect_unharmed()
-
-
-@pytest.mark.usefixtures("_no_gathering")
-async def test_stranger_on_an_extended_link_holds_no_more_than_a_revocation(tmp_path: Path) -> None:
-    async with scene(tmp_path) as at:
-        within, beyond = [await at.link(at.attacker(), is_extended=True) for _ in range(2)]
-        await expect_frame_limit(at, REVOCATION_FRAME_BYTES_MAX, within=[within], beyond=[beyond])
         await at.expect_unharmed()
 
 

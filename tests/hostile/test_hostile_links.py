@@ -90,8 +90,8 @@ def _frame(body: bytes) -> bytes:
 
 _TYPE_OF_DIGEST = 8
 _BEFORE_HELLO = {
-    "garbage": (b"\xff" * 64, "a frame of 4294967295 bytes where at most 1024"),
-    "frame over the bound of a hello": (_frame(bytes(limits.HELLO_FRAME_BYTES_MAX + 1)), "at most 1024"),
+    "garbage": (b"\xff" * 64, "a frame of 4294967295 bytes where at most 32784"),
+    "frame over the bound of a hello": (_frame(bytes(limits.HELLO_FRAME_BYTES_MAX + 1)), "at most 32784"),
     "message before the hello": (
         messages.encode_message(messages.Digest(bytes(32))),
         "Digest is not allowed while the link is EXPECT_HELLO",

@@ -10,12 +10,10 @@ import trio
 
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane
-from mesh.replication.messages import Bye, Want
-from mesh.shell.identity.keys import load_identity
+from mesh.replication.messages import Bye, RevocationNotice, Want
 from mesh.shell.net.link import Link
-from mesh.shell.net.tls import client_context
 from mesh.shell.net.tls_stream import TlsStream
-from tests.support.replication.hostile_peers import RawLink, hello, scene
+from tests.support.replication.hostile_peers import hello, scene
 
 pytestmark = pytest.mark.proves("M7")
 
@@ -57,11 +55,12 @@ async def test_revoked_peer_that_dials_again_is_told_why_and_nothing_else(tmp_pa
     async with scene(tmp_path) as at:
         mallory = at.attacker()
         raw = await at.greeted(mallory)
-        await at.victim.append(Lane.CONTROL, Kind.REVOCATION, at.venue.revocation(mallory))
+        revocation = at.venue.revocation(mallory)
+        await at.victim.append(Lane.CONTROL, Kind.REVOCATION, revocation)
         assert "revoked" in str(await raw.receive(Bye))
-        identity = load_identity(at.directory / f"raw-{mallory.certificate.serial}")
-        again = RawLink(await at.tls(client_context(identity)), mallory)
+        again = await at.link_from(at.directory / f"raw-{mallory.certificate.serial}", mallory)
         await again.send(hello(at.venue))
+        assert await again.receive_next() == RevocationNotice(revocation)
         first = await again.receive_next()
         assert isinstance(first, Bye)
         assert "revoked" in first.reason

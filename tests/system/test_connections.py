@@ -3,7 +3,7 @@
 import gc
 import shutil
 import threading
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,17 +17,17 @@ from mesh.payments.running.device import open_device
 from mesh.replication import link_policy
 from mesh.replication.close_reasons import Cause
 from mesh.replication.messages import Bye, encode_message
+from mesh.replication.overlay_state import DialCandidate
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.duplicate_identity import DUPLICATE_WARNING_S, DuplicateDetector
 from mesh.shell.net.link import Link
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.net.probe import Prober, ProbeVerdict
-from mesh.shell.net.tls import client_context
+from mesh.shell.net.probe import Prober, ProbeVerdict, answer_probe
+from mesh.shell.net.tls import PROBE_PROTOCOL, client_context, server_context
 from tests.support.deadline import DEADLINE_S
 from tests.support.factory import Venue
 from tests.support.processes.deployment import HOST
 from tests.support.processes.nodes import Enrolled, own_venue
-from tests.support.replication.hostile_peers import RawLink
 
 
 @pytest.fixture
@@ -135,16 +135,52 @@ async def test_duplicate_of_two_crossing_dials_ends_with_a_bye(bars, monkeypatch
             nursery.cancel_scope.cancel()
 
 
-async def test_replaced_link_of_an_earlier_release_gets_a_bye(bars):
-    context = client_context(load_identity(bars[0].directory))
-    async with running(bars[1].directory) as hub:
-        one, two = [await trio.open_tcp_stream(HOST, hub.port) for _ in range(2)]
-        async with one, two:
-            first = trio.SSLStream(one, context)
-            await first.do_handshake()
-            await until(lambda: hub.links)
-            await trio.SSLStream(two, context).do_handshake()
-            assert await RawLink(first, bars[0].device).receive(Bye) == Bye(Cause.NEWER_LINK.text)
+@asynccontextmanager
+async def outdated_peer(bar, protocols):
+    """Listen as `bar` with other ALPN names. Yield its endpoint."""
+    identity = load_identity(bar.directory)
+    context = server_context(identity)
+    context.set_alpn_protocols(protocols)
+
+    async def serve(stream):
+        with suppress(trio.BrokenResourceError):
+            await stream.do_handshake()
+            if stream.selected_alpn_protocol() == PROBE_PROTOCOL:
+                await answer_probe(stream, identity.root.venue_id, "north")
+
+    listeners = await trio.open_ssl_over_tcp_listeners(0, context, host=HOST, https_compatible=True)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(trio.serve_listeners, serve, listeners)
+        yield Endpoint(*listeners[0].transport_listener.socket.getsockname())
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("protocols", [[], ["tapmesh/3+instance", PROBE_PROTOCOL]], ids=["none", "other"])
+async def test_dialled_peer_without_the_link_protocol_is_named_and_backed_off_from(bars, protocols, monkeypatch):
+    notes, failed = [], []
+    record_failure = DialCandidate.record_failure
+
+    def count_failure(candidate, now, jitter):
+        record_failure(candidate, now, jitter)
+        failed.append(candidate.failures)
+
+    monkeypatch.setattr(DialCandidate, "record_failure", count_failure)
+    async with outdated_peer(bars[1], protocols) as peer, running(bars[0].directory, peer, report=notes.append) as bar:
+        await until(lambda: len(failed) >= 2)
+        assert failed[:2] == [1, 2] and not bar.links
+        assert notes[0].startswith("B needs an update")
+        check = await trio.to_thread.run_sync(peers_check, bars[0].directory, peer.port)
+    assert check.severity is Severity.BAD and "B needs an update" in check.found
+
+
+async def test_peer_that_dials_without_the_link_protocol_is_named(bars):
+    notes = []
+    async with running(bars[1].directory, report=notes.append) as hub:
+        context = client_context(load_identity(bars[0].directory))
+        async with await trio.open_tcp_stream(HOST, hub.port) as connection:
+            await trio.SSLStream(connection, context).do_handshake()
+            await until(lambda: notes)
+        assert notes[0].startswith("A needs an update") and not hub.links
 
 
 async def test_probe_leaves_the_running_link_alone(bars):

@@ -20,7 +20,7 @@ from mesh.payments.entries.wristband_record import WristbandRecord
 from mesh.payments.formats.wristband_id import card_id
 from mesh.payments.running.device import open_device
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.net.tls import client_context
+from mesh.shell.net.tls import LINK_PROTOCOL, client_context
 from reader.chips.image import load_image, save_image
 from reader.chips.ntag_memory import slots_of
 from reader.chips.timing import LAYOUTS, Chip
@@ -163,6 +163,7 @@ class Friday:
 
     def send_malformed_requests(self) -> None:
         context = client_context(load_identity(self.directory / "runner"))
+        context.set_alpn_protocols([LINK_PROTOCOL])  # The settlement service ignores it.
         for port in (self.settlement, self.gate):
             for _, request in zip(range(12), odd_requests(random.Random(port)), strict=False):
                 send_raw(partial(dial, port, context), request, resets=False)

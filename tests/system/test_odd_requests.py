@@ -15,7 +15,7 @@ import pytest
 from mesh.payments.join.client import device_context
 from mesh.payments.service.status_socket import SOCKET_FILE, connect_status
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.net.tls import client_context
+from mesh.shell.net.tls import LINK_PROTOCOL, client_context
 from tests.support.deadline import DEADLINE_S
 from tests.support.network.malformed_requests import NINE_FIELDS, Connect, odd_requests, send_raw
 from tests.support.processes.commands import READER, VENUE
@@ -84,10 +84,12 @@ def listeners(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Listeners]:
 @pytest.mark.full
 def test_malformed_requests_stop_no_program(listeners: Listeners) -> None:
     device = client_context(load_identity(listeners.gate))
+    peer = client_context(load_identity(listeners.gate))
+    peer.set_alpn_protocols([LINK_PROTOCOL])
     connectors: dict[str, Connect] = {
         "settlement": listeners.tls(listeners.settlement, device),
         "settlement, a stranger": listeners.plain(listeners.settlement),
-        "mesh": listeners.tls(listeners.mesh, device),
+        "mesh": listeners.tls(listeners.mesh, peer),
         "mesh, a stranger": listeners.plain(listeners.mesh),
         "office": listeners.tls(listeners.office, device_context()),
         "office, a stranger": listeners.plain(listeners.office),

@@ -20,7 +20,7 @@ from mesh.limits import KEEPALIVE_S
 from mesh.replication import messages
 from mesh.replication.announcements import REMIND_PAUSE_S
 from mesh.shell.identity.keys import Identity
-from mesh.shell.net.tls import client_context
+from mesh.shell.net.tls import INSTANCE_BYTES, LINK_PROTOCOL, client_context, exchange_instances
 
 SERIALS: Final = (2**159 - 1, 1, 2**159 - 2, 2)
 """The peers' serial numbers. The end of a link with the smaller one sends the reminders, so each side gets two."""
@@ -176,7 +176,11 @@ async def connect_neighbours(identities: Iterable[Identity], port: int, serial: 
         neighbours = Neighbours(peers)
         for identity in identities:
             connection = await streams.enter_async_context(await trio.open_tcp_stream(LOOPBACK, port))
-            peer = _Peer(trio.SSLStream(connection, client_context(identity)), identity.certificate.serial < serial)
+            context = client_context(identity)
+            context.set_alpn_protocols([LINK_PROTOCOL])
+            stream = trio.SSLStream(connection, context)
+            await exchange_instances(stream, bytes(INSTANCE_BYTES))
+            peer = _Peer(stream, identity.certificate.serial < serial)
             peers.append(peer)
             nursery.start_soon(neighbours.read, peer)
             nursery.start_soon(peer.write)

@@ -50,9 +50,9 @@ _REMEDIES: Final = {
     ProbeVerdict.OTHER_PROGRAM: "set `peer` to the address and port that the other device shows in its READY line",
     ProbeVerdict.OTHER_EVENT: "enrol that device for this event, or correct `peer`",
     ProbeVerdict.OTHER_ZONE: (
-        "devices of different zones sync directly unless one runs an older version or has `separate_zones` set: "
-        "upgrade it, remove the setting, or correct `zone`"
+        "devices of different zones sync directly unless one has `separate_zones` set: remove it, or correct `zone`"
     ),
+    ProbeVerdict.OUTDATED: "install this release on that device; until then it is cut off, and keeps its sales",
     ProbeVerdict.REFUSED: "see the output of the other device; a revoked device must be enrolled again",
     ProbeVerdict.STALLED: "check the port number, the signal, and the MTU of every bridge and tunnel along the route",
 }
@@ -136,10 +136,7 @@ def _check_addresses(local_addresses: Sequence[OwnAddress]) -> Diagnosis:
     text, facts = f"address {', '.join(addresses)}", {"addresses": list[Json](addresses)}
     if any(own.ip.version == 4 for own in local_addresses):
         return Diagnosis("network", Severity.GOOD, text, facts=facts)
-    todo = (
-        "devices still find each other, except those running an older version. Check the router's DHCP server, or "
-        "give each device a static address"
-    )
+    todo = "devices still find each other. Check the router's DHCP server, or give each device a static address"
     return Diagnosis("network", Severity.REMARK, f"{text}, and no IPv4 address", todo, facts)
 
 

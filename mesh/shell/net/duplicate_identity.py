@@ -46,9 +46,9 @@ class DuplicateDetector:
         self._warnings: dict[int, tuple[float, Alert]] = {}
         """By serial number, with the time of expiry."""
 
-    def connected(self, peer: DeviceCertificate, instance: bytes | None) -> None:
-        """Record an authenticated peer. Earlier releases send no instance id."""
-        if instance is None or instance == self.instance:
+    def connected(self, peer: DeviceCertificate, instance: bytes) -> None:
+        """Record an authenticated peer."""
+        if instance == self.instance:
             return
         if peer.serial == self._own.serial:
             self._warn(peer, "detected by this device")

@@ -39,7 +39,6 @@ class Link:
     stream: trio.abc.Stream
     scope: trio.CancelScope
     route: Route | None = None
-    is_extended: bool = False
     outbox: Outbox = field(default_factory=Outbox)
     _wake: trio.Event = field(default_factory=trio.Event)
     closing: CloseReason | None = None

@@ -26,8 +26,8 @@ _ADDRESS_RECORDS: Final = (1, 28)
 def addresses_on_same_network(address: str, local_addresses: Collection[OwnAddress]) -> set[bytes]:
     """Return the packed local addresses that share a network with `address`; for IPv6, only the address itself.
 
-    Ethernet and Wi-Fi interfaces on one network must announce the same set, because older releases crash if a record
-    changes twice within milliseconds.
+    Ethernet and Wi-Fi interfaces on one network announce the same set, so that their records do not flush each other
+    from a peer's cache.
     """
     near = {own for own in local_addresses if own.ip.version == 4 and str(own.ip) == address}
     while True:

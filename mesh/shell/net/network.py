@@ -42,10 +42,9 @@ from mesh.shell.net.probe import answer_probe
 from mesh.shell.net.revocation_report import RevocationReport
 from mesh.shell.net.routes import dialable_addresses, route_of
 from mesh.shell.net.tls import (
-    CLOCK_PROTOCOL,
-    EXTENDED_PROTOCOL,
     PROBE_PROTOCOL,
     ForeignCertificate,
+    NoCommonProtocol,
     SilentDisconnect,
     exchange_instances,
     negotiated_protocol,
@@ -171,7 +170,7 @@ class Network:
             self._peer_errors.clear(state.peer.node)
         # A bye that arrived together with the hello has already removed the link, and its zone, from the node.
         if peers is not None and state is not None and state.route is not None and link in self.device.node.links:
-            peers.apply(peers.book.on_ready(link, state.peer.node, zone, state.route, is_extended=state.is_extended))
+            peers.apply(peers.book.on_ready(link, state.peer.node, state.route))
 
     def on_contacts(self, link: int, contacts: tuple[Contact, ...]) -> None:
         if (peers := self._peer_manager) is not None:
@@ -181,10 +180,10 @@ class Network:
         self._notify_peer_manager(LinkInSync(link))
 
     def share_clock(self, version: object, message: Clock) -> None:
-        """Send the time to each peer that understands it and has not been sent this version of it."""
+        """Send the time to each peer that has not been sent this version of it."""
         for number in self.device.node.links.keys() & self.links.keys():
             link = self.links[number]
-            if link.shared_clock != version and negotiated_protocol(link.stream) == CLOCK_PROTOCOL:
+            if link.shared_clock != version:
                 link.shared_clock = version
                 self.send(number, encode_message(message))
 
@@ -348,7 +347,7 @@ class Network:
                 node = peer.node
                 if candidate is not None and expected is None:
                     self._peer_errors.responders[candidate] = node
-                if negotiated_protocol(stream) == PROBE_PROTOCOL:
+                if instance is None:
                     await self._answer_probe(stream, peer, scope)
                 elif link := await self._admit(stream, Connection(peer, instance, candidate), scope):
                     await link.run(self.device)
@@ -356,6 +355,14 @@ class Network:
                         await _drain(stream)
         except _WrongDevice as other:
             return DialResult(linked=False, node=other.node, is_misdirected=True)
+        except NoCommonProtocol as error:
+            node = error.peer.node
+            if expected not in {None, node}:
+                return DialResult(linked=False, node=node, is_misdirected=True)
+            if candidate is not None and expected is None:
+                self._peer_errors.responders[candidate] = node
+            self.refused += 1
+            self._report_failure(node, str(error))
         except SilentDisconnect:
             pass  # A port monitor.
         except (PeerError, trio.TooSlowError) as error:
@@ -387,7 +394,7 @@ class Network:
         reason = link.closing or CloseReason(Cause.OTHER, ("this device closed the connection",))
         closed = self._policy.on_closed(link.number, reason.cause, trio.current_time())
         was_established = self.device.link_ended(link.number, reason)
-        # Earlier releases close the duplicate of two simultaneous dials without a bye.
+        # The bye that ends the duplicate of two simultaneous dials may be lost in a reset.
         is_replaced = reason.cause in REPLACED or self._policy.link_to(link.peer) is not None
         if not was_established and not is_replaced:
             if reason.cause not in NO_ROOM:
@@ -416,7 +423,7 @@ class Network:
         dialled: bool,
         expected: str | None = None,
     ) -> tuple[DeviceCertificate, bytes | None]:
-        """Perform the handshake and return the peer's certificate and instance id."""
+        """Perform the handshake and return the peer's certificate and instance id. A probe has no instance id."""
         if not dialled and self._handshakes.add(scope):
             self.refused += 1
             self.report("a connection was refused: too many concurrent handshakes, so the oldest was dropped")
@@ -428,6 +435,8 @@ class Network:
                 peer = await transport.authenticate(stream)
                 if expected not in {None, peer.node}:
                     raise _WrongDevice(peer.node)  # Going on would replace any link that this peer has to us.
+                if negotiated_protocol(stream) == PROBE_PROTOCOL:
+                    return peer, None
                 instance = await exchange_instances(stream, self._duplicates.instance)
             self._duplicates.connected(peer, instance)
             return peer, instance
@@ -452,12 +461,12 @@ class Network:
         if decision.replaces is not None:
             self._disconnect(decision.replaces.link, decision.replaces.cause)
         self._last_link_number = number
-        listen, is_extended = self.settings.listen, negotiated_protocol(stream) in {CLOCK_PROTOCOL, EXTENDED_PROTOCOL}
+        listen = self.settings.listen
         interfaces = self.settings.interfaces if listen.is_wildcard else (listen.host,)
         route = route_of(stream, self.port, interfaces, is_outbound=connection.candidate is not None)
-        link = self.links[number] = Link(number, connection.peer, stream, scope, route, is_extended)
+        link = self.links[number] = Link(number, connection.peer, stream, scope, route)
         self._notify_peer_manager(decision.opened)
-        self.device.post(LinkUp(number, connection.peer, is_extended))
+        self.device.post(LinkUp(number, connection.peer))
         return link
 
     # -- Finding peers ---------------------------------------------------------------------------------------------

@@ -1,8 +1,7 @@
 """The link test of `tapmesh doctor`: a TLS handshake, hellos, and more than a full TLS record in each direction.
 
-The test uses ordinary wire messages: requests for a nonexistent log, each answered with `missing`. A current peer
-recognises a probe by ALPN and answers it apart from its links. An earlier release takes it for a link, which would
-replace that of the running program. If there is such a link, the probe stops before it sends its certificate.
+The test uses ordinary wire messages: requests for a nonexistent log, each answered with `missing`. The peer
+recognises a probe by ALPN and answers it apart from its links. A second handshake checks the ALPN name of links.
 """
 
 import socket
@@ -27,7 +26,7 @@ from mesh.replication.close_reasons import NO_ROOM, parse_bye
 from mesh.replication.messages import Bye, Hello, Message, Missing, Want, encode_message
 from mesh.replication.session import Session
 from mesh.shell.identity.keys import Identity
-from mesh.shell.net.tls import PROBE_PROTOCOL, client_context
+from mesh.shell.net.tls import LINK_PROTOCOL, PROBE_PROTOCOL, NoCommonProtocol, client_context
 
 PROBE_S_MAX: Final = 60.0
 PROBE_BYTES_MAX: Final = 128 * 1024
@@ -52,6 +51,7 @@ class ProbeVerdict(Enum):
     OTHER_EVENT = "other_event"
     OTHER_ZONE = "other_zone"
     OWN_IDENTITY = "own_identity"
+    OUTDATED = "outdated"
     REFUSED = "refused"
     STALLED = "stalled"
 
@@ -97,9 +97,12 @@ class _Connection:
         self.tls.write(b"".join(map(encode_message, messages)))
         self._transport.sendall(self._outgoing.read())
 
+    def read(self) -> bytes:
+        return self._retry(self.tls.read)
+
     def messages(self, session: Session) -> Iterator[Message]:
         """Yield what the peer sends; a bye or the end of the stream raises `PeerError`."""
-        while data := self._retry(self.tls.read):
+        while data := self.read():
             for message in session.receive(data):
                 if isinstance(message, Bye):
                     reason = parse_bye(message.reason)
@@ -173,7 +176,21 @@ class Prober:
                 detail = f"another program is listening there, not a mesh node ({getattr(error, 'reason', error)})"
                 return ProbeResult(ProbeVerdict.OTHER_PROGRAM, detail)
             with self._locks.setdefault(peer.serial, threading.Lock()):
-                return self._test_peer(connection, peer)
+                result = self._test_peer(connection, peer)
+        if result.verdict in {ProbeVerdict.OK, ProbeVerdict.OTHER_ZONE} and self._declines_links(host, port):
+            return ProbeResult(ProbeVerdict.OUTDATED, str(NoCommonProtocol(peer)))
+        return result
+
+    def _declines_links(self, host: str, port: int) -> bool:
+        """Begin a link's handshake. Leaving before our instance id replaces no link, and the peer reports nothing."""
+        context = client_context(self.identity)
+        context.set_alpn_protocols([LINK_PROTOCOL])
+        with suppress(OSError), socket.create_connection((host, port), timeout=self.timeout_s) as transport:
+            connection = _Connection(transport, context)
+            if connection.tls.selected_alpn_protocol() is None:
+                return True
+            connection.read()
+        return False
 
     def _test_peer(self, connection: _Connection, peer: DeviceCertificate) -> ProbeResult:
         knows_probes = connection.tls.selected_alpn_protocol() == PROBE_PROTOCOL
@@ -182,9 +199,8 @@ class Prober:
                 with suppress(OSError):
                     connection.send(Bye(_FINISHED))
             return result
-        if not knows_probes and self.may_be_linked(peer):
-            detail = f"{peer.name} runs an older version: only the handshake was tested, to keep it connected"
-            return ProbeResult(ProbeVerdict.PARTIAL, detail)
+        if not knows_probes:
+            return ProbeResult(ProbeVerdict.OUTDATED, str(NoCommonProtocol(peer)))
         try:
             return self._exchange(connection, peer)
         except TimeoutError:

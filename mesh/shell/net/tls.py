@@ -17,6 +17,7 @@ import trio
 
 from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
+from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError
 from mesh.limits import KEY_FILE_BYTES_MAX
 from mesh.shell.identity.keys import CERTIFICATE_FILE, LINK_KEY_FILE, Identity
@@ -24,14 +25,8 @@ from mesh.shell.net.tls_stream import TlsStream
 from mesh.shell.system.files import read_private_file
 from mesh.shell.system.pem import load_cert_chain
 
-LINK_PROTOCOL: Final = "tapmesh/3+instance"
-"""The ALPN name of a link that starts with an instance id in each direction. Earlier releases negotiate no name."""
-EXTENDED_PROTOCOL: Final = "tapmesh/3+contacts"
-"""Like `LINK_PROTOCOL`, and the link also carries peers' addresses and revocation notices."""
-CLOCK_PROTOCOL: Final = "tapmesh/3+clock"
-"""Like `EXTENDED_PROTOCOL`, and the link also carries the time."""
-LINK_PROTOCOLS: Final = (CLOCK_PROTOCOL, EXTENDED_PROTOCOL, LINK_PROTOCOL)
-"""In order of preference."""
+LINK_PROTOCOL: Final = "tapmesh/3+clock"
+"""The ALPN name of a link, which starts with an instance id in each direction."""
 PROBE_PROTOCOL: Final = "tapmesh/3+probe"
 """The ALPN name of a link test by `tapmesh doctor`."""
 INSTANCE_BYTES: Final = 16
@@ -44,6 +39,17 @@ class HandshakeRefused(PeerError):
 
 class ForeignCertificate(HandshakeRefused):
     """The peer's certificate was not issued by this venue."""
+
+
+class NoCommonProtocol(HandshakeRefused):
+    """A device of this venue agreed on no ALPN name."""
+
+    def __init__(self, peer: DeviceCertificate) -> None:
+        text = f"{peer.name} needs an update: it does not speak this release's link protocol"
+        if Role.SETTLEMENT in peer.roles:  # Its HTTP port agrees on no name either.
+            text = f"{peer.name} is a settlement service: set it as `upstream`. If this is its mesh port, {text}"
+        super().__init__(text)
+        self.peer = peer
 
 
 def server_context(identity: Identity) -> ssl.SSLContext:
@@ -84,10 +90,8 @@ def negotiated_protocol(stream: trio.abc.Stream) -> str | None:
     return stream.selected_alpn_protocol() if isinstance(stream, TlsStream | trio.SSLStream) else None
 
 
-async def exchange_instances(stream: trio.abc.Stream, own: bytes) -> bytes | None:
-    """Send this process's instance id and return the peer's, or None if the connection does not carry them."""
-    if negotiated_protocol(stream) not in LINK_PROTOCOLS:
-        return None
+async def exchange_instances(stream: trio.abc.Stream, own: bytes) -> bytes:
+    """Send this process's instance id and return the peer's."""
     # A client leaves at this point if it expected another device at this address.
     failure = SilentDisconnect if isinstance(stream, TlsStream) and stream.server_side else HandshakeRefused
     received = b""

@@ -14,7 +14,14 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.limits import HANDSHAKES_MAX
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.listeners import PendingListener, open_listeners
-from mesh.shell.net.tls import LINK_PROTOCOLS, PROBE_PROTOCOL, client_context, handshake, server_context
+from mesh.shell.net.tls import (
+    LINK_PROTOCOL,
+    PROBE_PROTOCOL,
+    NoCommonProtocol,
+    client_context,
+    handshake,
+    server_context,
+)
 from mesh.shell.net.tls_stream import TlsListener, TlsStream
 
 if TYPE_CHECKING:
@@ -57,8 +64,8 @@ class TlsTransport:
         self._root = identity.root
         self._server = server_context(identity)
         self._client = client_context(identity)
-        self._server.set_alpn_protocols([*LINK_PROTOCOLS, PROBE_PROTOCOL])
-        self._client.set_alpn_protocols(LINK_PROTOCOLS)
+        self._server.set_alpn_protocols([LINK_PROTOCOL, PROBE_PROTOCOL])
+        self._client.set_alpn_protocols([LINK_PROTOCOL])
 
     async def listen(self, host: str, port: int) -> BoundListeners:
         listeners, port = await open_listeners(host, port, self._report, backlog=HANDSHAKES_MAX)
@@ -70,7 +77,10 @@ class TlsTransport:
 
     async def authenticate(self, stream: trio.abc.Stream) -> DeviceCertificate:
         assert isinstance(stream, TlsStream), "the stream must come from this transport"
-        return await handshake(stream, self._root)
+        peer = await handshake(stream, self._root)
+        if stream.selected_alpn_protocol() is None:
+            raise NoCommonProtocol(peer)
+        return peer
 
     def discovery(
         self, own: NodeAnnouncement, interfaces: Sequence[str] | None

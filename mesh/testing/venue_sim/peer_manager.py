@@ -110,11 +110,8 @@ class SimPeerManager:
             return
         self.handle(event)
         match event:
-            case overlay_events.LinkReady(link, zone) if link in self._process.links:
-                end, route = self._process.links[link].end, self._routes[link]
-                self._apply(
-                    self._book.on_ready(link, end.peer.node, zone, route, is_extended=end.connection.is_extended)
-                )
+            case overlay_events.LinkReady(link) if link in self._process.links:
+                self._apply(self._book.on_ready(link, self._process.links[link].end.peer.node, self._routes[link]))
             case overlay_events.LinkClosed(link):
                 self._routes.pop(link, None)
                 self._book.on_closed(link)
@@ -209,7 +206,7 @@ class SimPeerManager:
             return
         inbound = _Handshake()
         near, far = network.open((device, _Handshake(), device.certificate), (peer, inbound, peer.certificate))
-        near.connection.is_extended = device.is_honest and peer.is_honest  # A thief ignores a revocation.
+        near.connection.has_thief = not (device.is_honest and peer.is_honest)
         inbound.finish = lambda data: listener.accept(far, self.instance, data)
         if not self._admit(near, Connection(peer.certificate, listener.instance, candidate)):
             self.handle(overlay_events.DialFailed(candidate, peer.certificate.node))

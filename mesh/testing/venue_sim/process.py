@@ -30,7 +30,7 @@ from mesh.payments.views.wristbands.view import InternPool, WristbandsView
 from mesh.replication import events, overlay_events
 from mesh.replication.close_reasons import Cause, CloseReason
 from mesh.replication.link_policy import LinkPolicy
-from mesh.replication.messages import Bye, Message, encode_message
+from mesh.replication.messages import Bye, Message, MessageType, encode_message
 from mesh.replication.node import Node
 from mesh.replication.slow_links import SlowLinkDetector
 from mesh.shell.storage.loading import load_stores
@@ -386,7 +386,7 @@ class SimProcess:
         self.links[end.number] = _Link(end, detector)
         self.world.trace.note(self.world.clock.now_us, self.name, f"link to {end.peer.name}")
         self._watch_stalls(end.number)
-        self.post(events.LinkUp(end.number, end.peer, end.connection.is_extended))
+        self.post(events.LinkUp(end.number, end.peer))
 
     def _watch_stalls(self, number: int) -> None:
         if self.alive and (link := self.links.get(number)) is not None:
@@ -444,7 +444,7 @@ class SimProcess:
 
     def _send(self, number: int, data: bytes) -> None:
         link = self.links.get(number)
-        if link is not None:
+        if link is not None and not (link.end.connection.has_thief and _is_revocation_notice(data)):
             link.outbox.send(data)
             self.peak_outbox_bytes = max(self.peak_outbox_bytes, link.outbox.frames_bytes)
             self._links_to_flush[number] = link.end
@@ -490,3 +490,8 @@ class SimProcess:
         self.synced_at.pop(number, None)
         self.link_policy.on_closing(number, self.world.clock.now, blame_peer=blame_peer)
         self.world.clock.after(0, report)
+
+
+def _is_revocation_notice(frame: bytes) -> bool:
+    """The type follows the length prefix and the head of the message's array."""
+    return frame[5] == MessageType.REVOKED

@@ -85,8 +85,8 @@ class SimConnection:
     """The zones of both ends: one, or two if the connection crosses the backbone."""
     ends: tuple[ConnectionEnd, ConnectionEnd] = field(init=False)
     broken: bool = False
-    is_extended: bool = False
-    """True if the handshake negotiated the messages that earlier releases lack."""
+    has_thief: bool = False
+    """True if one end is dishonest. A thief neither heeds nor sends a revocation notice."""
 
 
 class NetworkHost(Protocol):

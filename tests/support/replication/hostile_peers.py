@@ -31,7 +31,7 @@ from mesh.replication.messages import (
 )
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.net.tls import EXTENDED_PROTOCOL, INSTANCE_BYTES, client_context, exchange_instances
+from mesh.shell.net.tls import INSTANCE_BYTES, LINK_PROTOCOL, client_context, exchange_instances
 from tests.support.deadline import DEADLINE_S
 from tests.support.factory import EnrolledDevice, LogWriter, Venue
 
@@ -79,16 +79,16 @@ class Scene:
         for stream in self._connections:
             stream.socket.close()
 
-    async def link(self, device: EnrolledDevice, *, is_extended: bool = False) -> RawLink:
+    async def link(self, device: EnrolledDevice) -> RawLink:
         """Open a TLS connection as `device`, without sending a hello."""
         directory = device.write_directory(self.directory / f"raw-{device.certificate.serial}")
+        return await self.link_from(directory, device)
+
+    async def link_from(self, directory: Path, device: EnrolledDevice) -> RawLink:
         context = client_context(load_identity(directory))
-        if is_extended:
-            context.set_alpn_protocols([EXTENDED_PROTOCOL])
+        context.set_alpn_protocols([LINK_PROTOCOL])
         stream = await self.tls(context)
-        if is_extended:
-            await stream.do_handshake()
-            await exchange_instances(stream, bytes(INSTANCE_BYTES))
+        await exchange_instances(stream, bytes(INSTANCE_BYTES))
         return RawLink(stream, device)
 
     async def tls(self, context: ssl.SSLContext) -> trio.SSLStream[trio.SocketStream]:

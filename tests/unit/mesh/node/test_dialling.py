@@ -138,16 +138,6 @@ async def test_entries_beyond_a_quota_are_reported_at_either_end(mesh, tmp_path,
                 await node.sync((HOST, peer.port))
 
 
-async def test_peer_that_does_not_know_flush_requests_is_synced(mesh, monkeypatch):
-    monkeypatch.setattr(dialling, "REPLICA_SYNC_S", 0)
-    async with mesh.open("a") as a, mesh.open("b") as b:
-        waits = host_of(b).node.waits
-        monkeypatch.setattr(waits, "intercept", lambda *arguments: False)
-        entry = await a.append(1000, b"")
-        await a.sync((HOST, b.port))
-        assert await entries(b) == {entry}
-
-
 async def test_sync_that_loses_crossing_dials_succeeds_after_the_other_has_ended(mesh, monkeypatch):
     exchange_instances = network.exchange_instances
 

@@ -20,11 +20,11 @@ def contact(number, host=None, zone="north"):
 OWN, A, B, C = map(contact, range(4))
 
 
-def link(book, peer, *, port=None, is_extended=True):
+def link(book, peer, *, port=None):
     """Link to a peer, under the number of its name."""
     number, route = int(peer.node, 16), Route(peer.addresses[0][0], port, OWN.addresses)
-    effects = book.on_ready(number, peer.node, peer.zone, route, is_extended=is_extended)
-    return effects + (book.on_contacts(number, [peer]) if is_extended else [])
+    effects = book.on_ready(number, peer.node, route)
+    return effects + book.on_contacts(number, [peer])
 
 
 def sent(effects, number):
@@ -89,15 +89,6 @@ def test_book_without_discovery_shares_but_offers_nothing():
 
 def test_transient_device_does_not_introduce_itself():
     assert sent(link(AddressBook(OWN, is_transient=True), A), 1) == []
-
-
-def test_earlier_release_is_sent_nothing_and_remembered_if_its_port_is_known():
-    book = AddressBook(OWN)
-    book.on_discovered(B)
-    effects = link(book, A, port=PORT, is_extended=False)
-    effects += link(book, B, is_extended=False) + link(book, C, is_extended=False)
-    assert [one.addresses for one in book.confirmed()] == [A.addresses, B.addresses]
-    assert not any(isinstance(effect, Share) for effect in effects)
 
 
 def test_loopback_addresses_stay_on_their_machine():

@@ -38,14 +38,14 @@ def close_reason(message):
         (
             "a 'south' node takes zone '' only from couriers and gateways",
             Cause.WRONG_ZONE,
-            "it is in zone 'south' and this device in ''; it runs an older version or has separate_zones set",
+            "it is in zone 'south' and this device in ''; it has separate_zones set",
         ),
         ("Bar {1} was revoked by the venue's authority", Cause.REVOKED, "it reported: Bar {1} was revoked"),
         ("a {reason} of a later version", Cause.OTHER, "it reported: a {reason} of a later version"),
         ("", Cause.OTHER, "it reported: "),
     ],
 )
-def test_text_of_released_peers_is_understood_and_is_about_the_peer(sent, cause, shown):
+def test_text_on_the_wire_is_understood_and_is_about_the_peer(sent, cause, shown):
     reason = close_reason(messages.Bye(sent))
     assert (reason.cause, reason.text, reason.describe()) == (cause, sent, shown)
     assert str(reason) == f"the peer said: {sent}"
