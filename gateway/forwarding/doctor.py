@@ -94,9 +94,6 @@ def _describe_running(device: ExaminedDevice, running: list[dict[str, Any]]) -> 
             )
         if status["upstream"].startswith("https:") and status["trouble"]:
             yield Diagnosis(_NAME, Severity.REMARK, status["trouble"], "check the internet connection and the address")
-        if status["upstream"].startswith("https:") and status["reached"] and status.get("to_download", 0) is None:
-            text = f"{status['upstream']} is too old to pass on revocations and other sites' sales"
-            yield Diagnosis(_NAME, Severity.REMARK, text, "upgrade the settlement service")
 
 
 def _check_credentials(addresses: list[AnyAddress], directory: Path) -> None:

@@ -28,9 +28,7 @@ _LEDGER: Final = -1
 class EntrySource(Protocol):
     """The settlement service. Requests raise `PeerError` on failure."""
 
-    async def changes(self, instance: bytes, since: int) -> ChangePage | None:
-        """List the logs that changed, or return None if the service is too old to serve entries."""
-        ...
+    async def changes(self, instance: bytes, since: int) -> ChangePage: ...
 
     async def entries(self, request: DownloadRequest) -> list[OfferedBatch]: ...
 
@@ -54,7 +52,7 @@ class Downloader:
         self.planner = DownloadPlanner(node, metered=metered)
         self.pace = UploadPacer()
         self.page: ChangePage | None = None
-        """The latest list of changes. None before the first, and while the service is too old."""
+        """The latest list of changes. None before the first, and after a list that was too long."""
         self.logs: dict[bytes, LogChange] = {}
         """Every log in the ledger."""
         self._errors: dict[bytes, str] = {}
@@ -62,7 +60,8 @@ class Downloader:
     async def poll(self) -> list[LogChange]:
         """Fetch the ledger's changes, and return them. After a failure, the next poll fetches the same ones."""
         page, changes = self.page, dict[bytes, LogChange]()
-        while page := await self.source.changes(*((page.instance, page.next_since) if page else (b"", 0))):
+        while True:
+            page = await self.source.changes(*((page.instance, page.next_since) if page else (b"", 0)))
             changes.update((change.log_id, change) for change in page.logs)
             if max(len(self.logs), len(changes)) > LISTED_LOGS_MAX:
                 self.logs, self.page = {}, None
@@ -70,7 +69,7 @@ class Downloader:
             if not page.more:
                 break
         news = [change for change in changes.values() if change != self.logs.get(change.log_id)]
-        is_continued = page is not None and self.page is not None and page.instance == self.page.instance
+        is_continued = self.page is not None and page.instance == self.page.instance
         if not is_continued:
             self.logs.clear()
             self._errors.clear()
@@ -84,10 +83,16 @@ class Downloader:
             self.node.backlog(self._now())  # Frees the heads that have arrived, also on a device without links.
         return news
 
-    def heads(self) -> HeadsResponse | None:
+    @property
+    def last_page(self) -> ChangePage:
+        """The result of the last poll, which must have succeeded."""
+        assert self.page is not None, "every connection begins with a poll"
+        return self.page
+
+    def heads(self) -> HeadsResponse:
         """Return the ledger's heads as of the last poll."""
         logs = tuple(LogHeads(log.log_id, log.heads) for log in self.logs.values())
-        return None if self.page is None else HeadsResponse(self.page.epoch, logs)
+        return HeadsResponse(self.last_page.epoch, logs)
 
     async def download(self, on_stored: Callable[[EntryBatch], None], *, control_only: bool = False) -> bool:
         """Make one request, unless nothing is due. Return True if it did."""

@@ -25,10 +25,6 @@ from mesh.payments.views.device_views import DeviceViews
 OVERDUE_S: Final = 60.0
 """The time that another service may lag behind this one before the operator is warned."""
 _VERIFICATIONS_PER_ROUND_MAX: Final = 64
-_LOSS_IGNORED: Final = (
-    "the settlement service has lost entries that it acknowledged, and its version is too old to report that. "
-    "Bars still show them as settled: upgrade the settlement service"
-)
 
 
 class EpochTracker:
@@ -56,9 +52,6 @@ class EpochTracker:
         """The last seq of each log that the ledger is known to store."""
         self._compared_version: int | None = None
         """The view's version when the mesh last had no acknowledgement beyond `_heads`."""
-        self._evidence: list[bytes] = []
-        self._loss_reported_at: float | None = None
-        """When the service first received `_evidence` without beginning a new epoch."""
         self._retry_at = -math.inf
         self._refusal = ""
         self._sample: tuple[Acknowledgement, float] | None = None
@@ -69,7 +62,7 @@ class EpochTracker:
         if response.epoch != self._epoch:
             self._service, self._epoch = None, response.epoch
         self._heads = {log.log_id: max(head.seq for head in log.heads) for log in response.logs}
-        self._compared_version = self._loss_reported_at = None
+        self._compared_version = None
         self._retry_at = -math.inf
 
     def on_listed(self, log_id: bytes, head_seq: int) -> None:
@@ -106,19 +99,10 @@ class EpochTracker:
             self._refusal, self._retry_at = str(error), self._now() + UPSTREAM_RETRY_S_MAX
             return
         self._refusal = ""
-        if request.receipts and succession.epoch == self._epoch:
-            self._on_loss_denied()
         with self._views.changing:
             live = self._views.receipts.live_epochs(succession.signer)
         if succession.epoch not in live or not live.isdisjoint(succession.superseded):
             await self._publish(succession.data)
-
-    def _on_loss_denied(self) -> None:
-        """Warn if the service keeps its epoch although it lacks entries. An older one cannot read a batch."""
-        if self._loss_reported_at is None:
-            self._loss_reported_at = self._now()
-        elif self._now() - self._loss_reported_at >= OVERDUE_S:
-            self._refusal, self._retry_at = _LOSS_IGNORED, self._now() + UPSTREAM_RETRY_S_MAX
 
     def warning(self) -> str:
         """Return why posted sales do not count as settled at the bars, or an empty string."""
@@ -145,8 +129,6 @@ class EpochTracker:
             if not view.verify_next():
                 break
         evidence = view.receipts_beyond(service, self._epoch, self._heads, self._compared_version)
-        if evidence != self._evidence:
-            self._evidence, self._loss_reported_at = evidence, None
         if not evidence:
             self._compared_version = view.version
         return evidence

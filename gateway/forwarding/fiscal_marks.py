@@ -58,7 +58,7 @@ class FiscalAckRelay:
         if config is None or config.fiscal is None or now_s < self._next_s:
             return
         self._next_s = now_s + FISCAL_POLL_S * self._device.surroundings.jitter(0.5, 1.5)
-        # The sender already reports outages, and older services lack this endpoint.
+        # The sender already reports outages.
         with suppress(PeerError):
             await self.poll()
 

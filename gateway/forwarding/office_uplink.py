@@ -44,8 +44,6 @@ class OfficeUplink:
         """Other devices' quarantined logs are not awaited, because the ledger may refuse them for good."""
         if (sender := self._sender) is None:
             return ""
-        if sender.downloader.page is None and sender.reached:
-            return "its version is too old to sync with an office. Upgrade the settlement service"
         if not sender.has_caught_up:
             return sender.last_error or _UNFINISHED
         for log_id, reason in sender.refused().items():
@@ -93,9 +91,9 @@ class OfficeUplink:
         client = create_client(self._device, self._uplink.addresses[0])
         try:
             for group in batched(log_ids, ACK_BATCH_LOGS_MAX):
-                if batch := await client.acknowledgement_batch(group):
-                    verify_acknowledgement_batch(batch, self._device.root)
-                    await logs.publish_batch(batch)
+                batch = await client.acknowledgement_batch(group)
+                verify_acknowledgement_batch(batch, self._device.root)
+                await logs.publish_batch(batch)
         finally:
             await client.close()
 

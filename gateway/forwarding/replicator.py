@@ -2,7 +2,7 @@
 
 A round uploads, polls for changes, and relays the ledger's statements. It then downloads during the second that it
 would otherwise sleep, so a long download delays neither uploads nor online checks. Control logs are also downloaded
-between the uploads of a backlog. With a service that is too old to list changes, this is a plain `Sender`.
+between the uploads of a backlog.
 
 While a long poll `is_watching` the ledger, an idle round makes no request, and heartbeats wait for `UPSTREAM_IDLE_S`.
 """
@@ -107,7 +107,7 @@ class Replicator(Sender):
 
     async def _compare_heads(self) -> None:
         await self._poll()
-        self._on_heads(self.downloader.heads() or await self.upstream.heads())
+        self._on_heads(self.downloader.heads())
         self._version = 0  # Any cursor may have been dropped.
 
     async def _poll(self) -> None:
@@ -156,12 +156,13 @@ class Replicator(Sender):
         self.statements.on_downloaded(batch, self.now())
 
     async def _fetch_urgent(self) -> None:
-        if (before := self.downloader.page) is not None and self._is_exchanging:
+        if self._is_exchanging:
+            before = self.downloader.last_page
             await self._poll()
-            page = self.downloader.page
-            if page is None or (page.epoch, page.instance) != (self._forwarder.epoch, before.instance):
+            page = self.downloader.last_page
+            if (page.epoch, page.instance) != (self._forwarder.epoch, before.instance):
                 await self._compare_heads()
-        if self._may_have_asked and before is not None:
+        if self._may_have_asked:
             await self._fetch_check_responses()
         self._may_have_asked = False
         # Unless a guest is waiting here, the control logs go first: they show which checks are other sites'.
@@ -169,8 +170,7 @@ class Replicator(Sender):
         await self._fetch_check_responses()
 
     async def _fetch_check_responses(self) -> None:
-        page = self.downloader.page
-        if self.relays_statements and (page is None or page.last_check != self._checks_since):
+        if self.relays_statements and self.downloader.last_page.last_check != self._checks_since:
             await super()._fetch_check_responses()
         else:
             await self._publish_check_responses(())
@@ -181,9 +181,6 @@ class Replicator(Sender):
     async def _fetch_acks(self) -> None:
         """Fetch for at most about a second, so that a proof does not wait for thousands of acknowledgements."""
         if not self.relays_statements:
-            return
-        if self.downloader.page is None:
-            await super()._fetch_acks()
             return
         planner, pace, deadline = self.downloader.planner, self.downloader.pace, self.now() + UPSTREAM_POLL_S
         acks: tuple[bytes, ...] = ()

@@ -249,8 +249,6 @@ class Sender:
             return 0.0
         except PeerError as error:
             self._report_error(str(error))
-            if self.batches is not None:
-                self._count_published(await self.batches.publish_withheld())
             is_unreachable = isinstance(error, UpstreamUnavailable | HandshakeRefused)
             return self._forwarder.failed(is_unreachable=is_unreachable) + self.get_retry_delay_s()
         self._forwarder.succeeded()
@@ -288,8 +286,6 @@ class Sender:
             self._rewind()
         if self.epochs is not None:
             self.epochs.on_connected(response)
-        if self.batches is not None:
-            self.batches.on_connected()
         self._has_compared = True
         if self.reached:
             self.notify(ServiceConnected(response.epoch))
@@ -423,12 +419,9 @@ class Sender:
         published = await (self._publish_individually(due) if self.batches is None else self.batches.publish(due))
         if due and self.epochs is not None:
             self.epochs.on_published(decode_acknowledgement(due[-1]))
-        self._count_published(published)
-
-    def _count_published(self, count: int) -> None:
-        if count:
-            self.counters.published += count
-            self.notify(AcknowledgementsPublished(count))
+        if published:
+            self.counters.published += published
+            self.notify(AcknowledgementsPublished(published))
 
     async def _publish_individually(self, acks: list[bytes]) -> int:
         for data in acks:

@@ -23,7 +23,6 @@ from mesh.core.log_flags import is_acknowledgement_log
 from mesh.device.chunks import read_chunk
 from mesh.errors import PeerError
 from mesh.limits import UPSTREAM_POLL_S
-from mesh.payments.device.upgrades import UpgradeTracker
 from mesh.payments.entries.clocks import LEDGER
 from mesh.payments.entries.release import UNSTATED, parse_release
 from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
@@ -36,7 +35,6 @@ from mesh.replication.frontier import LogState
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.alerts import Alert
 
-_ACCEPTED_BY_ALL_VERSIONS: Final = frozenset({Role.GATEWAY, Role.READER})
 _LONG_POLL_RETRY_S: Final = 5.0
 
 
@@ -142,15 +140,13 @@ async def open_sender(
         notify(notice)
 
     async def before_uploading() -> None:
-        if not device.certificate.roles & _ACCEPTED_BY_ALL_VERSIONS:
-            await client.acknowledgement_batch([])  # Learn of a refusal even if there is nothing to upload.
         await trio.sleep(get_deference_s())
 
     publish = partial(device.append, Lane.CONTROL, Kind.SUCCESSION)
     epochs = EpochTracker(device.views, device.root, client.succession, publish, trio.current_time)
     relay = FiscalAckRelay(device, client, notify)
-    logs, upgrades = DeviceLogs(device), UpgradeTracker(device.node.frontier.logs, device.trust.revocations)
-    batches = BatchPublisher(device.views, device.root, client, logs, upgrades.outdated, trio.current_time)
+    logs = DeviceLogs(device)
+    batches = BatchPublisher(device.views, device.root, client, logs, trio.current_time)
     sender = Replicator(
         logs,
         client,
@@ -175,7 +171,6 @@ async def open_sender(
     def alerts() -> Iterator[Alert]:
         if text := epochs.warning():
             yield Alert("settlement", text)
-        yield from (Alert("acknowledgements", *warning) for warning in batches.warnings())
         if errors := sender.downloader.errors():
             text = f"entries from the ledger at {upstream} were invalid, and were not stored ({errors[0]})"
             yield Alert("download", text, "Check the ledger with 'tapmesh settlement audit'")
@@ -257,7 +252,5 @@ async def _watch(sender: Replicator, client: SettlementClient) -> None:
             sender.is_watching = False
             await trio.sleep(_LONG_POLL_RETRY_S)
             continue
-        if has_changed is None:
-            return
         if has_changed:
             sender.wake()

@@ -139,7 +139,7 @@ class SettlementClient:
         return settlement_api.decode_heads((await self._request("GET", "/v1/heads")).body)
 
     async def manager_heads(self) -> settlement_api.HeadsResponse:
-        """Fetch the heads of the managers' control logs. Older services cause `UpstreamRefused`."""
+        """Fetch the heads of the managers' control logs."""
         return settlement_api.decode_heads((await self._request("GET", "/v1/manager-heads")).body)
 
     async def post_runs(self, runs: Sequence[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
@@ -148,19 +148,17 @@ class SettlementClient:
         busy_s = parse_server_timing(response.headers.get("server-timing", ""))
         return replace(settlement_api.decode_upload_response(response.body, len(runs)), busy_s=busy_s)
 
-    async def changes(self, instance: bytes, since: int) -> download_api.ChangePage | None:
-        """List the logs that changed after `since`, or return None if the service is too old to serve entries."""
+    async def changes(self, instance: bytes, since: int) -> download_api.ChangePage:
+        """List the logs that changed after `since`."""
         response = await self._exchange("GET", f"/v1/changes?instance={instance.hex()}&since={since}", b"")
-        if response.status == HTTPStatus.NOT_FOUND:
-            return None
         return download_api.decode_changes(self._raise_for_status(response).body)
 
-    async def wait(self, page: download_api.ChangePage, *, metered: bool) -> bool | None:
-        """Wait for a change after `page`, other than telemetry. Return False on timeout, or None if unsupported."""
+    async def wait(self, page: download_api.ChangePage, *, metered: bool) -> bool:
+        """Wait for a change after `page`, other than telemetry. Return False on timeout."""
         query = f"instance={page.instance.hex()}&since={page.next_since}&checks={page.last_check}"
         with trio.move_on_after(UPSTREAM_WAIT_S + HANDSHAKE_S_MAX):
             response = await self._exchange("GET", f"/v1/wait?{query}{'&metered' * metered}", b"")
-            return None if response.status == HTTPStatus.NOT_FOUND else self._raise_for_status(response).body == b"true"
+            return self._raise_for_status(response).body == b"true"
         raise UpstreamUnavailable(f"the settlement service at {self.address} did not end a long poll")
 
     async def entries(self, request: download_api.DownloadRequest) -> list[settlement_api.OfferedBatch]:
@@ -180,27 +178,22 @@ class SettlementClient:
         """Fetch acknowledgements of the logs that changed after `since`."""
         return settlement_api.decode_statement_page((await self._request("GET", f"/v1/receipts?since={since}")).body)
 
-    async def acknowledgement_batch(self, log_ids: Sequence[bytes]) -> bytes | None:
-        """Return the service's signed batch for these logs, or None if the service is too old to sign one."""
+    async def acknowledgement_batch(self, log_ids: Sequence[bytes]) -> bytes:
+        """Return the service's signed batch for these logs."""
         response = await self._exchange("POST", "/v1/acknowledgements", settlement_api.encode_batch_request(log_ids))
-        return None if response.status == HTTPStatus.NOT_FOUND else self._raise_for_status(response).body
+        return self._raise_for_status(response).body
 
     async def checks(self, since: int) -> settlement_api.StatementPage:
         """Fetch the online check responses that changed after `since`."""
         return settlement_api.decode_statement_page((await self._request("GET", f"/v1/checks?since={since}")).body)
 
     async def marks(self, since: int) -> settlement_api.StatementPage:
-        """Fetch the fiscal acknowledgements that changed after `since`. Older services cause `UpstreamRefused`."""
+        """Fetch the fiscal acknowledgements that changed after `since`."""
         return settlement_api.decode_statement_page((await self._request("GET", f"/v1/marks?since={since}")).body)
 
     async def succession(self, request: settlement_api.SuccessionRequest) -> bytes:
         """Return the service's signed epoch succession, or raise `SuccessionRefused`."""
         response = await self._exchange("POST", "/v1/succession", settlement_api.encode_succession_request(request))
-        if response.status == HTTPStatus.NOT_FOUND:
-            raise settlement_api.SuccessionRefused(
-                f"the ledger at {self.address} was restored, and its version is too old to report that. Sales are "
-                f"posted, but offline limits may not renew: upgrade the settlement service"
-            )
         try:
             return self._raise_for_status(response).body
         except UpstreamRefused as error:
@@ -216,7 +209,7 @@ class SettlementClient:
     async def identify(self) -> int:
         """Return the serial of the service at this address, and close the connection."""
         try:
-            await self._exchange("GET", "/v1/checks?since=" + "9" * 15, b"")  # An empty page, in every version.
+            await self._exchange("GET", "/v1/checks?since=" + "9" * 15, b"")  # An empty page.
         finally:
             await self.close()
         assert self.peer is not None, "no request is sent to an unknown server"
@@ -254,7 +247,7 @@ class SettlementClient:
         if (server_s := parse_http_date(response.headers.get("date", ""))) is not None:
             self._on_clock(int(1000 * server_s))
         if response.status == HTTPStatus.FORBIDDEN and self._on_revocation is not None:
-            with suppress(ValueError, PeerError):  # Other refusals, and older services, have no valid revocation.
+            with suppress(ValueError, PeerError):  # Other refusals have no valid revocation.
                 await self._on_revocation(bytes.fromhex(_error_field(response, "revocation")))
         return response
 
@@ -262,6 +255,8 @@ class SettlementClient:
         if response.status == HTTPStatus.OK:
             return response
         message = _error_field(response, "error")
+        if response.status == HTTPStatus.NOT_FOUND:
+            message += ". The settlement service probably needs an update"
         raise UpstreamRefused(
             f"{self.address} rejected the request with status {response.status}: {message or 'no reason given'}"
         )

@@ -7,7 +7,7 @@
           / "flags" || flags(1) || night(2) || bar(3) || random(5)    with NUMBERS_NIGHTS and STATES_BAR
           / "flags" || flags(1) || number(3) || random(7)   with NUMBERS_LOGS
 
-Released devices reject a genesis with another field or lane, but accept any nonce. Their own nonces are entirely
+A genesis has no other place for them, because its fields are fixed. The nonces of releases before 0.2a are entirely
 random, and so have no flags. A flag is only its author's claim: it affects priorities and formats, never validity.
 """
 
@@ -28,7 +28,7 @@ ACKNOWLEDGEMENT_KINDS: Final = frozenset({Kind.RECEIPT, Kind.ACK_BATCH})
 
 class LogFlag(IntFlag):
     READS_ACK_BATCHES = 1
-    """The process that opened the log understands acknowledgement batches."""
+    """Always set by a venue's devices. A gateway's control log without it also has that gateway's acknowledgements."""
     ACKNOWLEDGEMENTS = 2
     """The log contains only settlement acknowledgements."""
     RECORDS_PRINTS = 4

@@ -8,7 +8,6 @@ from mesh.limits import REOPENING_LOGS_MAX
 from mesh.payments.entries.end import EndBody, UnfinishedTap, end_bodies
 from mesh.payments.entries.transaction import CREDITS
 from mesh.payments.running.device import Device
-from mesh.payments.running.rules_version import announce_upgrade
 from mesh.payments.views.config.bars import bar_tag
 from mesh.payments.views.monitoring.shutdowns import StoppedReader
 from mesh.payments.views.night.record import DeviceRecord
@@ -25,12 +24,11 @@ def unfinished_taps(open_intents: Sequence[OpenIntent]) -> list[UnfinishedTap]:
 async def announce_opening(device: Device) -> None:
     """Open a control log if the reader is new or had shut down, so that the venue counts it as running.
 
-    A restart after a crash writes nothing, unless the software was upgraded: the reader still counts as running.
+    A restart after a crash writes nothing: the reader still counts as running.
     """
     counts_as_open = bool(device.own_logs) and _last_shutdown(device) is None
     if not counts_as_open and len(device.usage(Lane.CONTROL).logs) < REOPENING_LOGS_MAX:
         await device.open_lane(Lane.CONTROL)
-    await announce_upgrade(device)
     await device.with_pen(lambda writer: writer.prepare(Lane.MONEY))
 
 

@@ -15,11 +15,6 @@ SCRIPTS = {
     "mistyped_address": (episodes.mistyped_address, Layout("gateway gateway till:no-uplink"), {}),
     "cleared_address": (episodes.cleared_address, Layout("till courier reader", "till"), {}),
     "moved_ledger": (episodes.moved_ledger, Layout("reader courier reader:offline", "gateway:designated"), {}),
-    "released_ledger_refuses_a_till": (
-        episodes.moved_ledger,
-        Layout("gateway reader till:designated", is_metered=True, has_released_ledger=True),
-        {"port": 7445},
-    ),
     "dead_carrier": (episodes.dead_carrier, Layout("reader gateway:designated till:offline", "till"), {"sells": True}),
     "hung_carrier": (episodes.hung_carrier, Layout("gateway reader reader:offline", is_metered=True), {}),
     "check_with_a_hung_carrier": (episodes.hung_carrier, Layout("courier gateway reader", "courier"), {"checks": True}),
@@ -29,7 +24,7 @@ SCRIPTS = {
     "cancelled_resend": (episodes.cancelled_resend, Layout("reader courier reader:offline", "gateway:designated"), {}),
     "slow_upload": (
         episodes.slow_link,
-        Layout("reader reader reader:offline", has_released_ledger=True),
+        Layout("reader reader reader:offline"),
         {"uploads": True, "slows_after_bytes": 130_000},
     ),
     "slow_download": (episodes.slow_link, Layout("gateway gateway courier:offline"), {"slows_after_bytes": 130_000}),

@@ -5,8 +5,6 @@ from collections import Counter
 
 import pytest
 
-from gateway.forwarding.epochs import OVERDUE_S
-from gateway.settlement.api.epochs import SuccessionHandler
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.entry import decode_entry
@@ -44,27 +42,7 @@ def receive(site, log):
     )
 
 
-async def test_released_device_gets_earlier_acknowledgements_too_until_it_is_revoked(site):
-    released = site.venue.device("old bar", Role.READER)
-    async with site.serving():
-        assert await site.new_entry_settles()
-        assert await published(site) == {Kind.ACK_BATCH: 1}
-
-        receive(site, LogWriter(released, Lane.CONTROL))
-        await site.sync()
-        assert await published(site) == {Kind.ACK_BATCH: 1, Kind.RECEIPT: 1}
-        assert await site.new_entry_settles()
-        assert await published(site) == {Kind.ACK_BATCH: 1, Kind.RECEIPT: 2}
-        ((problem, _),) = site.sender.batches.warnings()
-        assert "'old bar'" in problem
-
-        await site.bar.append(Lane.CONTROL, Kind.REVOCATION, site.venue.revocation(released))
-        assert await site.new_entry_settles()
-        assert await published(site) == {Kind.ACK_BATCH: 2, Kind.RECEIPT: 2}
-        assert not list(site.sender.batches.warnings())
-
-
-async def test_new_sender_repeats_nothing_but_still_serves_a_released_device(site):
+async def test_new_sender_repeats_nothing_whatever_logs_of_early_releases_it_stores(site):
     await site.run()
     restarted = Site(site.venue, site.directory / "restarted", site.bar, batches=True)
     async with restarted.serving(site.home):
@@ -72,7 +50,7 @@ async def test_new_sender_repeats_nothing_but_still_serves_a_released_device(sit
         assert await published(site) == {Kind.ACK_BATCH: 1}
         receive(site, LogWriter(site.venue.device("old bar", Role.READER), Lane.CONTROL))
         await restarted.sync()
-    assert await published(site) == {Kind.ACK_BATCH: 1, Kind.RECEIPT: 1}
+    assert await published(site) == {Kind.ACK_BATCH: 1}
 
 
 async def test_quarantined_entry_is_reported_individually(site):
@@ -120,20 +98,6 @@ async def test_batch_proves_that_a_restore_lost_entries(site):
     lost = await lose_acknowledged_entries(site)
     await site.run()
     assert not site.bar.views.receipts.covers(lost.log_id, 0)
-
-
-@pytest.mark.full
-async def test_service_that_cannot_read_the_proof_is_reported(site, monkeypatch):
-    await lose_acknowledged_entries(site)
-    monkeypatch.setattr(SuccessionHandler, "_proves_loss", lambda handler, data: False)
-    async with site.serving():
-        assert await site.new_entry_settles()
-        assert not site.epochs.warning()
-        site.now += OVERDUE_S
-        await site.sync()
-        assert "has lost entries" in site.epochs.warning()
-    monkeypatch.undo()
-    await site.run()
 
 
 @pytest.mark.parametrize("log_ids", [[b"short"], [bytes(16)] * (ACK_BATCH_LOGS_MAX + 1)], ids=["short id", "too many"])

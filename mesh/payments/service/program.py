@@ -36,7 +36,6 @@ from mesh.payments.formats.ledger_address import LEDGER_ADDRESSES_FILE
 from mesh.payments.formatting.labels import roles, roles_text
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.running.notices import DeviceNotice, ForkDetected, PeerInSync
-from mesh.payments.running.rules_version import announce_upgrade
 from mesh.payments.service.bootstrap_import import BOOTSTRAP_SUFFIX, import_bundle_file
 from mesh.payments.service.confirmations import run_confirmations
 from mesh.payments.service.device_directory import DeviceDirectory
@@ -315,8 +314,6 @@ async def _run(
             device.node.zone = choose_zone(None, device.venue.document(), device.certificate)
         if prepare is not None:
             await prepare(device, output)
-        if not device.certificate.roles & SELLING:  # A new log would make a closed bar count as open.
-            await announce_upgrade(device)
         network = Network(
             device, options.settings(one_shot=one_shot), lambda text: output.emit("note", text, text=text)
         )

@@ -36,7 +36,6 @@ from mesh.core.revocation import parse_revocation
 from mesh.device.chunks import read_chunk
 from mesh.errors import PeerError, StorageError
 from mesh.limits import ACKS_PER_RESPONSE_MAX, VERIFY_ENTRIES_PER_STEP_MAX
-from mesh.payments.device.upgrades import UpgradeTracker
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.formats.acknowledgement import decode_acknowledgement, sign_acknowledgement
@@ -332,8 +331,7 @@ class SimGateway:
             self, uplink, process.root, rng, self._on_notice, lambda: self._clock.now, downloader=downloader
         )
         self.sender.epochs = epochs
-        outdated = UpgradeTracker(process.node.frontier.logs, process.views.trust.revocations).outdated
-        self.sender.batches = BatchPublisher(process.views, process.root, uplink, self, outdated, self.sender.now)
+        self.sender.batches = BatchPublisher(process.views, process.root, uplink, self, self.sender.now)
         self.sender.is_acknowledgement_log = self._is_acknowledgement_log
         self.sender.has_postings = process.views.closes.has_postings
         self._round()

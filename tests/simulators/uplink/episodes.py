@@ -148,11 +148,10 @@ async def idle(venue, choices):
     router, carrier = venue.main[0].router, _carrier(venue.main)
     before, requests = router.transferred_bytes, venue.ledger.requests.copy()
     await trio.sleep(IDLE_S)
-    if not venue.ledger.is_released:  # A designated device that it refuses keeps trying.
-        _require_only(carrier, venue, requests)
+    _require_only(carrier, venue, requests)
     per_hour = (router.transferred_bytes - before) * 3600 / IDLE_S
     venue.tell(f"idle: {per_hour:,.0f} bytes an hour")
-    if not venue.ledger.is_released and per_hour > IDLE_BYTES_PER_HOUR[venue.is_metered]:
+    if per_hour > IDLE_BYTES_PER_HOUR[venue.is_metered]:
         raise Violation(f"the idle uplink carried {per_hour:,.0f} bytes an hour")
     await venue.expect_revocation(venue.machines, PROMPT_S)
 
@@ -165,8 +164,7 @@ async def busy(venue, choices):
         sales.append(MARKER_KIND, b"")
         venue.main[0].receive(sales, sales.head_seq - 1)
         await trio.sleep(1.1)
-    if not venue.ledger.is_released:
-        _require_only(carrier, venue, requests)
+    _require_only(carrier, venue, requests)
 
 
 EPISODES = (mistyped_address, moved_ledger, dead_carrier, hung_carrier, partition, slow_link, outage, idle, busy)

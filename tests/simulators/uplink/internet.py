@@ -8,10 +8,9 @@ from urllib.parse import parse_qsl
 import trio
 
 from gateway.settlement.accounting.venue_ledger import VenueLedger
-from gateway.settlement.api.service import SettlementService, error_response
+from gateway.settlement.api.service import SettlementService
 from gateway.settlement_api import OfferedBatch, encode_upload
 from gateway.upstreams.http_errors import CONNECTION_LOST, TIMED_OUT, RequestFailed
-from mesh.core.kinds import Role
 from mesh.limits import HANDSHAKE_S_MAX
 from mesh.web.http import Request
 from tests.support.settlement.memory_rows import MemoryRows
@@ -23,7 +22,6 @@ HEADER_BYTES, HANDSHAKE_BYTES = 330, 2500
 SILENCE_S = 5.0
 """The time after which the client's watchdog gives up."""
 SLICE_S = 0.25
-RELEASED_POSTING_ROLES = frozenset({Role.GATEWAY, Role.READER, Role.MANAGER})
 
 
 @dataclass
@@ -49,26 +47,19 @@ class Router:
 
 
 class Ledger:
-    """The production service. If it `is_released`, it has no long poll, and refuses writes from some roles."""
+    """The production service."""
 
-    def __init__(self, enrolled, *, is_released):
-        self.certificate, self.is_released = enrolled.certificate, is_released
+    def __init__(self, enrolled):
+        self.certificate = enrolled.certificate
         self.books = VenueLedger(MemoryRows(), enrolled.venue.root)
         self.service = SettlementService(self.books, enrolled.certificate, enrolled)
         self.ports = set()
         self.requests = Counter()
         """The number of requests by device name."""
 
-    def accepts(self, certificate):
-        return not self.is_released or bool(certificate.roles & RELEASED_POSTING_ROLES)
-
     async def handle(self, request, peer):
         path, _, query = request.path.partition("?")
         self.requests[peer.name] += 1
-        if self.is_released and path == "/v1/wait":
-            return error_response(404, "unknown path")
-        if request.method == "POST" and not self.accepts(peer):
-            return error_response(403, "it is neither gateway nor reader nor manager")
         return await self.service.handle(replace(request, path=path, query=dict(parse_qsl(query))), peer)
 
     async def store(self, log):

@@ -18,7 +18,6 @@ class Layout:
     main: str
     camp: str = "reader"
     is_metered: bool = False
-    has_released_ledger: bool = False
 
 
 class ScriptedVenue(SimVenue):
@@ -26,7 +25,6 @@ class ScriptedVenue(SimVenue):
         self._layout = layout
         super().__init__(*arguments)
         self.is_metered = layout.is_metered
-        self.ledger.is_released = layout.has_released_ledger
 
     def _make_site(self, site, size, directory):
         router, machines = Router(LATENCY_S), []

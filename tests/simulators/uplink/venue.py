@@ -43,7 +43,7 @@ class SimVenue:
     def __init__(self, seed, directory, nursery, tell):
         self.rng, self.tell, self._nursery = random.Random(f"{seed}/uplinks"), tell, nursery
         self._authority, self._logs = Venue(f"uplinks {seed}"), 0
-        self.ledger = Ledger(self._authority.device("ledger", Role.SETTLEMENT), is_released=seed % 5 == 0)
+        self.ledger = Ledger(self._authority.device("ledger", Role.SETTLEMENT))
         self.ledger.ports.add(PORT)
         self.is_metered = seed % 7 == 3
         self.lan = MemoryNetwork(seed)
@@ -67,8 +67,6 @@ class SimVenue:
             enrolled = self._authority.device(f"{site} {role.value} {len(machines) + 1}", role)
             # A site can lose one of these first two devices, and still have a path.
             is_needed = len(machines) < 2
-            if is_needed and not self.ledger.accepts(enrolled.certificate):
-                continue
             if role is Role.MANAGER and (self.is_metered or len(machines) != 1):
                 continue
             machines.append(machine := Machine(enrolled, directory, router, self.lan, self.tell))
@@ -150,7 +148,7 @@ class SimVenue:
         await self.expect("an online check is answered", seconds, has_response)
 
     def can_upload(self, machine):
-        return machine.is_online and machine.options.get("uplink", True) and self.ledger.accepts(machine.certificate)
+        return machine.is_online and machine.options.get("uplink", True)
 
     def can_download_sales(self, machine):
         return self.can_upload(machine) and not self.is_metered and machine.certificate.roles != {Role.COURIER}

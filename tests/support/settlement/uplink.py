@@ -17,7 +17,6 @@ from gateway.settlement.storage.backups import back_up
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import ACK_DELAY_S_MAX
-from mesh.payments.device.upgrades import UpgradeTracker
 from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.shell.monitoring.monitor import Monitor
 
@@ -37,9 +36,8 @@ class Site:
             DeviceLogs(bar), self.client, bar.root, Random(1), lambda _: None, lambda: self.now, epochs=self.epochs
         )
         if batches:
-            outdated = UpgradeTracker(bar.node.frontier.logs, bar.trust.revocations).outdated
             logs, now = self.sender.local, self.sender.now
-            self.sender.batches = BatchPublisher(bar.views, bar.root, self.client, logs, outdated, now)
+            self.sender.batches = BatchPublisher(bar.views, bar.root, self.client, logs, now)
 
     @asynccontextmanager
     async def serving(self, home=None, **options):

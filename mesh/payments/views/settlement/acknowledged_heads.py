@@ -1,7 +1,7 @@
 """The highest verified acknowledgement of each log in each live epoch, with the signed statement that proves it.
 
-Individual acknowledgements and batches are tracked separately, because released devices know only the former. An
-`epoch_key` identifies one epoch of one service, and has a fixed length.
+Individual acknowledgements and batches are tracked separately, because a batch says nothing about forks or
+quarantined entries. An `epoch_key` identifies one epoch of one service, and has a fixed length.
 """
 
 import hashlib

@@ -249,7 +249,7 @@ class AcknowledgementsView:
         return epoch_key is not None and self._heads.seq(epoch_key, ack.log_id) >= ack.head_seq
 
     def is_redundant(self, receipt: Acknowledgement) -> bool:
-        """Like :meth:`is_covered`, but as a released device sees it: without batches."""
+        """Like :meth:`is_covered`, but ignore batches, which say nothing about forks or quarantined entries."""
         self.verify(receipt.log_id)
         return not self._is_new(receipt)
 

@@ -374,13 +374,15 @@ async def test_ledger_that_refuses_uploads_is_never_reached(sites):
     assert [type(notice) for notice in notices] == [ServiceUnreachable] and not bar.uplink.reached
 
 
-async def test_older_ledger_is_asked_for_changes_once_per_connection(sites):
+async def test_ledger_without_a_route_needs_an_update_and_the_entries_wait(sites):
     bar = await sites.add("bar")
     bar.intercept = lambda request, response: error_response(404, "") if request.path == "/v1/changes" else response
     own = await bar.device.append(Lane.MONEY, 999, b"")
+    await bar.uplink.run_round()
+    assert "needs an update" in bar.uplink.last_error and not bar.uplink.reached
+    bar.intercept = lambda request, response: response
     await bar.run(10)
     assert bar.device.views.receipts.covers(own.log_id, 1)
-    assert bar.requests["/v1/changes"] == 1 and not bar.uplink.last_error
 
 
 @on_both_stores

@@ -10,7 +10,7 @@ from mesh.limits import ANNOUNCE_LOGS_PER_FRAME_MAX, KEEPALIVE_S, WANT_RETRY_S
 from mesh.replication import events
 from mesh.replication.announcements import ANNOUNCE_PAUSE_S, REMIND_PAUSE_S
 from mesh.replication.frontier import Segment
-from mesh.replication.messages import Announce, Digest, Hello, Want
+from mesh.replication.messages import Announce, Digest, Hello, RevocationNotice, Want
 from tests.support.factory import LogWriter, Venue
 from tests.support.replication.batches import forked, proof_of
 from tests.support.replication.node_driver import (
@@ -262,6 +262,10 @@ def test_log_is_untrusted_from_its_first_bad_signature():
     assert bar.node.untrusted_from == {log.log_id: 1}
 
 
+def refused(link, revocation, reason):
+    return [SentMessage(link, RevocationNotice(revocation)), *hung_up(link, reason, blame_peer=True)]
+
+
 def test_revoked_peers_are_closed_before_anything_is_pushed():
     first, second = VENUE.device("lost", Role.READER), VENUE.device("found", Role.READER)
     bar = connected(first, RELAY, second, first)
@@ -273,7 +277,7 @@ def test_revoked_peers_are_closed_before_anything_is_pushed():
         assert bar.appends(control) == [
             own(control),
             events.Revoked(parse_revocation(body, VENUE.root)),
-            *(effect for link in gone for effect in hung_up(link, reason, blame_peer=True)),
+            *(effect for link in gone for effect in refused(link, body, reason)),
             *(pushed(link, control, 0) for link in left),
         ]
         assert sorted(bar.node.links) == left
@@ -298,7 +302,7 @@ def test_restored_revocation_refuses_the_device():
     assert bar.node.restore_revocation(body) == [events.Revoked(parse_revocation(body, VENUE.root))]
     assert bar.node.restore_revocation(body) == []
     reason = "lost before was revoked by the venue's authority"
-    assert bar.does(events.LinkUp(1, lost.certificate)) == hung_up(1, reason, blame_peer=True)
+    assert bar.does(events.LinkUp(1, lost.certificate)) == refused(1, body, reason)
     assert bar.hears(1, Hello(VENUE.root.venue_id, "north", bar.digest)) == []
     assert bar.node.links == {}
     assert lost.certificate.serial in bar.node.revocations
