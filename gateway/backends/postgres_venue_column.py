@@ -1,6 +1,6 @@
 """The column `venue_id`, which the tables of earlier versions lack: whether it can be written, and its migration.
 
-The column is nullable and has no default. Adding it therefore rewrites no row, and earlier versions can still insert.
+The column is nullable and has no default. Adding it therefore rewrites no row.
 It needs an exclusive lock, however, and other sessions queue behind a request for one. So the migration has its own
 transaction, waits only briefly, and is retried rarely. Delivery never depends on it.
 """

@@ -37,7 +37,7 @@ CREATE TABLE IF NOT EXISTS list_row (
     name TEXT NOT NULL, key BLOB NOT NULL, value BLOB NOT NULL, version TEXT NOT NULL, PRIMARY KEY (name, key)
 ) WITHOUT ROWID;
 """
-"""Earlier versions ignore these tables."""
+"""Added to an existing store when it is opened."""
 _ERASE: Final = """
 DELETE FROM claim WHERE number IN (
     SELECT earlier.number FROM claim AS erased JOIN claim AS earlier USING (wristband, original)

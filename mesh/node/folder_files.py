@@ -34,7 +34,7 @@ class ChunkFile(NamedTuple):
     size_bytes: int
     times_ns: tuple[int, int]
     is_stray: bool = False
-    """A copy has renamed or moved it. It is imported, but left alone, and earlier releases do not see it."""
+    """A copy has renamed or moved it. It is imported, but left alone."""
 
 
 def _stat(lane: Lane, name: ChunkName, path: str, *, is_stray: bool = False) -> ChunkFile:

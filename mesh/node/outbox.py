@@ -140,7 +140,7 @@ def _load(path: Path) -> Outbox:
 
 
 def _migrate(released_path: Path, path: Path, find_skipped: _FindSkipped) -> Outbox:
-    """If both files exist, a migration was interrupted, or an earlier release has run since."""
+    """If both files exist, a migration was interrupted, and begins again."""
     saved = released_path.read_bytes()
     if sha256(saved[_DIGEST_BYTES:]).digest() != saved[:_DIGEST_BYTES]:
         raise ValueError("wrong checksum")

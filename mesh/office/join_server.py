@@ -23,7 +23,7 @@ from mesh.office.join_codes import JoinOffice, open_office, read_code_records
 from mesh.office.venue import enrol, repeat_response
 from mesh.payments.formats import join
 from mesh.payments.join.ledger_transfer import send_ledger
-from mesh.payments.join.protocols import LEDGER_PROTOCOL, PROTOCOLS, PROTOCOLS_WITH_CLOCK
+from mesh.payments.join.protocols import JOIN_PROTOCOL
 from mesh.payments.remedies import Refusal, option
 from mesh.payments.running.clock import read_time_zone
 from mesh.shell.identity.authority import Authority
@@ -91,7 +91,7 @@ class JoinServer:
         try:
             async with self._issuing:
                 holder = self._check_request(assignment, request)
-                ledger = await self._take_ledger(connection, assignment)
+                ledger = await self._take_ledger(assignment)
                 if holder is None:
                     certificate, response = await enrol(self.venue, request, assignment.roles)
                 else:
@@ -104,10 +104,8 @@ class JoinServer:
             await connection.send(encode_refusal(str(error)))
             return
         await connection.send(response, timeout_s=_RESPONSE_S_MAX)
-        if connection.protocol in PROTOCOLS_WITH_CLOCK:
-            clock = join.encode_clock(SYSTEM_RUNTIME.unix_ms(), read_time_zone(SYSTEM_RUNTIME))
-            await connection.send(clock)
-        if connection.protocol == LEDGER_PROTOCOL and Role.SETTLEMENT in assignment.roles:
+        await connection.send(join.encode_clock(SYSTEM_RUNTIME.unix_ms(), read_time_zone(SYSTEM_RUNTIME)))
+        if Role.SETTLEMENT in assignment.roles:
             await send_ledger(connection, ledger)
         if ledger is not None:
             await receive_confirmation(connection)
@@ -115,7 +113,7 @@ class JoinServer:
             await send_confirmation(connection)
         self._emit_joined(certificate, address, first=holder is None)
 
-    async def _take_ledger(self, connection: JoinStream, assignment: join.DeviceAssignment) -> Path | None:
+    async def _take_ledger(self, assignment: join.DeviceAssignment) -> Path | None:
         """Return the office's own ledger if this device takes it over. Raises `LocalError` to refuse."""
         if Role.SETTLEMENT not in assignment.roles:
             return None
@@ -129,8 +127,6 @@ class JoinServer:
             )
         if self.release_ledger is None:
             raise LocalError("only 'tapmesh office' can hand over the ledger that it keeps. Start it, and try again")
-        if connection.protocol != LEDGER_PROTOCOL:
-            raise LocalError("this version of tapmesh cannot take over the office's ledger. Upgrade it, and try again")
         return await self.release_ledger(self.venue, assignment.name)
 
     async def _check_code(self, connection: JoinStream, secret: bytes, address: str) -> join.DeviceAssignment:
@@ -204,7 +200,7 @@ async def serve_joins(
     """Serve until cancelled or, with `until_all_joined`, until no unused code remains. Reports its port."""
     office = open_office(venue)
     office.authority.require_up_to_date()
-    acceptor = JoinAcceptor(server_context(office.authority.directory, PROTOCOLS), output.emit)
+    acceptor = JoinAcceptor(server_context(office.authority.directory, [JOIN_PROTOCOL]), output.emit)
     server = JoinServer(venue, office, output, acceptor, release_ledger=options.release_ledger)
     listeners = await _listen(options.listen, options.interface)
     port: int = listeners[0].socket.getsockname()[1]

@@ -146,7 +146,7 @@ class PublishingRound:
             Endpoint(peer.addresses[self._attempts[peer.node] % len(peer.addresses)], peer.port) for peer in batch
         )
         self._attempts.update(peer.node for peer in batch)
-        # An earlier release that has enough links turns announced peers away, but admits one that is not announced.
+        # Without discovery, only this batch is dialled.
         self._network.settings = replace(self._network.settings, peers=peers, mdns=False)
         await self._network.move(self._device.node.zone)
         await self._collect(_DIRECT_S, _DIRECT_S, is_done=lambda: all(self._is_current(peer.node) for peer in batch))

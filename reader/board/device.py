@@ -112,9 +112,9 @@ class BoardDevice:
         was_blank = not self.directory.exists()
         failure: TapmeshError | None = None
         try:
-            if (clock := run_interruptible(join).clock) is not None:
-                saved = [SYSTEM_RUNTIME.since_start()[0], clock.boot_ms, clock.time_zone]
-                replace_advisory_file(self.directory / OFFICE_CLOCK_FILE, json.dumps(saved).encode())
+            clock = run_interruptible(join).clock
+            saved = [SYSTEM_RUNTIME.since_start()[0], clock.boot_ms, clock.time_zone]
+            replace_advisory_file(self.directory / OFFICE_CLOCK_FILE, json.dumps(saved).encode())
         except* TapmeshError as errors:
             failure = most_severe_error(errors)
         match failure:

@@ -20,7 +20,7 @@ class Cashiers:
         self._device, self._drawer = device, drawer
         self._checking_pin = trio.Lock()
         self._return_approvals: dict[int, int] = {}
-        """Supervisors by cashier. Not stored, because earlier releases could not read that after a downgrade."""
+        """Supervisors by cashier. Not stored: after a restart, a supervisor approves again."""
         self.on_signed_out: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
 
     def name_at(self, screen: str) -> str:

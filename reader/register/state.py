@@ -2,11 +2,10 @@
 
 ::
 
-    state = [console cashier, is open]                                        while no screen is listed
-          / [console cashier, is open, [[screen, cashier], ...], latest screen]
-          / [the same four, [wrong PINs, latest_ms], [[cashier, PIN hash], ...]]
+    state = [console cashier, is open, [[screen, cashier], ...], latest screen,
+             [wrong PINs, latest_ms], [[cashier, PIN hash], ...]]
 
-Earlier releases read and write only the first form. Their one cashier becomes the console's.
+Earlier releases also stored only the first two or four fields.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -77,13 +76,10 @@ class RegisterState:
     """By cashier, the hash of the PIN that signed them in."""
 
     def encode(self) -> bytes:
-        fields: list[Value] = [self.sign_ins.console, self.is_open]
         screens: list[Value] = [[name, number] for name, number in self.sign_ins.screens.items()]
-        if self.wrong_pins.number or self.pin_hashes:
-            hashes: list[Value] = [[cashier, hashed] for cashier, hashed in self.pin_hashes.items()]
-            wrong_pins = self.wrong_pins.number, self.wrong_pins.latest_ms
-            return encode([*fields, screens, self.sign_ins.latest, wrong_pins, hashes])
-        return encode([*fields, screens, self.sign_ins.latest] if screens else fields)
+        hashes: list[Value] = [[cashier, hashed] for cashier, hashed in self.pin_hashes.items()]
+        wrong_pins = self.wrong_pins.number, self.wrong_pins.latest_ms
+        return encode([self.sign_ins.console, self.is_open, screens, self.sign_ins.latest, wrong_pins, hashes])
 
 
 def read_register_state(rows: Iterable[tuple[bytes, bytes]]) -> RegisterState:

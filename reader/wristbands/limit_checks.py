@@ -149,9 +149,6 @@ def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueT
     response = old_status.response
     if response is None:
         return _require_online_check(tap, old_status, tap.about, Doubt.BALANCE)
-    if response.verdict in {CheckVerdict.HELD, CheckVerdict.NOT_COUNTED}:
-        # Only an older service, without approvals, responds so to a reissue. Such wristbands are the ones to replace.
-        return None
     if response.verdict is CheckVerdict.ALLOWED:
         return _check_approved_amount(tap, response.allowed_minor, old_status, terms)
     return _refused_by_service(tap, response.verdict)

@@ -29,7 +29,6 @@ from mesh.payments.formats.approval import Approval, tap_digest
 from mesh.payments.formats.join import JoinRefused
 from mesh.payments.formats.online_check import CheckRequest, Limit
 from mesh.payments.join import client
-from mesh.payments.join.protocols import CLOCK_PROTOCOL
 from mesh.payments.running.device import open_device
 from mesh.shell.identity.authority import open_authority
 from mesh.shell.identity.keys import CERTIFICATE_FILE
@@ -183,13 +182,6 @@ def test_move_resumes_after_each_step_and_keeps_open_approvals(venue, tmp_path, 
             eventually(lambda: open_approvals(venue) == [approval])
         restored = restore(browser.get("/backup/download").body, tmp_path / "restored")
         code = add_server(browser)
-        released_context = client.device_context()
-        released_context.set_alpn_protocols([CLOCK_PROTOCOL])
-        with (
-            patch.object(client, "device_context", lambda: released_context),
-            pytest.raises(JoinRefused, match="Upgrade it"),
-        ):
-            join(browser, code, server)
         assert browser.office.hosting.ledger.state is HostedState.ENABLED
         steps = {"back_up": FileStore, "revoke": ledger_move, "enrol": join_server, "send_ledger": join_server}
         for step, owner in (*steps.items(), ("_install", client)):

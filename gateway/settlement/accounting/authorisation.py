@@ -106,7 +106,7 @@ def decide_check(
 ) -> CheckDecision | None:
     """Apply the table in the module docstring (spec/check.md). Return None if the check is undecided.
 
-    `tap_minor_max` enforces the caps on older tills that do not know them, so that a balance forged by a stolen till
+    `tap_minor_max` enforces the caps in the ledger too, so that a balance forged by a stolen till
     cannot be paid out at once. `reserved_minor` is the sum of the wristband's open approvals. `refusal` is HELD
     if an account was reissued both to it and to another, and otherwise the record's
     :func:`mesh.payments.views.wristbands.record_checks.outdated_verdict`.

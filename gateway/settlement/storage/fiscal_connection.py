@@ -1,10 +1,9 @@
 """The fiscal agent's access to a ledger's store, and its implementation for a directory with SQLite files.
 
 There the fiscal acknowledgements (`mark` in the schema) are a separate file, created on first use, because the agent is
-another process and older versions must still be able to open the ledger.
+another process.
 """
 
-import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, closing, contextmanager, nullcontext
 from dataclasses import dataclass
@@ -18,18 +17,16 @@ import apsw
 from gateway.settlement.accounting.rows import LedgerRows, LedgerUnavailable
 from gateway.settlement.storage.database import BUSY_MS, select
 from mesh.errors import PeerError, StorageError
-from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
 from mesh.payments.formats.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.wal import durability_pragmas
 
 FISCAL_ACKS_FILE: Final = "fiscal-marks.db"
 _SCHEMA: Final = """
-CREATE TABLE IF NOT EXISTS life (epoch BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS mark (register TEXT PRIMARY KEY, changed INTEGER NOT NULL UNIQUE, body BLOB NOT NULL)
 WITHOUT ROWID;
 """
-"""Only older versions read `life` and `changed`."""
+"""Nothing reads `changed`, but existing files require a unique value in it."""
 _WRITE: Final = "INSERT OR REPLACE INTO mark SELECT ?, coalesce(max(changed), 0) + 1, ? FROM mark"
 _decode_cached: Final = lru_cache(maxsize=2048)(decode_stored_mark)
 """Every poll reads the row of every register, and few have changed."""
@@ -128,8 +125,6 @@ def _open(path: Path) -> Iterator[apsw.Connection]:
             if not select(db, "SELECT count(*) FROM sqlite_schema")[0][0]:
                 with _transaction(db):
                     db.execute(_SCHEMA)
-                    if not select(db, "SELECT epoch FROM life"):
-                        db.execute("INSERT INTO life VALUES (?)", (secrets.token_bytes(STORE_EPOCH_BYTES),))
             yield db
     except (apsw.Error, PeerError) as error:
         raise StorageError(

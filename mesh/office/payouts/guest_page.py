@@ -40,10 +40,6 @@ class GuestPageError(Refusal):
     """The guest page is unreachable, refused the office, or sent an invalid response."""
 
 
-class UnknownRoute(GuestPageError):
-    """The page is of an earlier version, or the address is wrong."""
-
-
 @contextmanager
 def page_errors(consequence: str) -> Iterator[None]:
     """Add to an error of the guest page what it means for the action."""
@@ -118,8 +114,7 @@ class GuestPageClient:
         return erased
 
     def send_holds(self, holds: Mapping[bytes, bytes]) -> None:
-        with suppress(UnknownRoute):  # A page of an earlier version shows only what it can tell from the ledger.
-            self.send_list(HOLDS, holds)
+        self.send_list(HOLDS, holds)
 
     def list_version(self, name: str) -> str | None:
         """Return the version of one of the page's lists, or None if it has never received that list whole."""
@@ -178,7 +173,7 @@ class GuestPageClient:
                 WriteGuestPageSettings().phrase(" by '{}'", ""),
             )
         if status != HTTPStatus.OK:
-            raise (UnknownRoute if status == HTTPStatus.NOT_FOUND else GuestPageError)(
+            raise GuestPageError(
                 f"the guest page at {self._address} answered with HTTP status {status}. Check the address, and that "
                 "'tapmesh guest-page run' is up to date and running behind the proxy, then try again"
             )

@@ -103,7 +103,7 @@ _OPTIONAL_KEYS: Final = frozenset(
 
 def encode_statement(statement: Statement) -> bytes:
     document, version = _dump(statement), statement.contents.format.version
-    if version != FIRST_VERSION:  # Releases up to 0.6 read the first version, but refuse any key that they do not know.
+    if version != FIRST_VERSION:  # Statements of the first version were issued without this key.
         document = {"version": version, **document}
     return _encode(document)
 

@@ -11,7 +11,7 @@ Each step is durable before the next, so repeating the command resumes after a c
 
 import ssl
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -28,7 +28,7 @@ from mesh.errors import LocalError, PeerError
 from mesh.limits import ENROLMENT_BYTES_MAX, JOIN_REPLY_BYTES_MAX
 from mesh.payments.formats.join import DeviceAssignment, parse_assignment, parse_clock, raise_refusal
 from mesh.payments.join.ledger_transfer import receive_ledger
-from mesh.payments.join.protocols import LEDGER_PROTOCOL, PROTOCOLS, PROTOCOLS_WITH_CLOCK
+from mesh.payments.join.protocols import JOIN_PROTOCOL
 from mesh.payments.service.bootstrap_import import verify_bootstrap
 from mesh.payments.service.settings import SETTINGS_FILE, write_initial_settings
 from mesh.payments.storage.salvage import LEDGER_FILE
@@ -79,8 +79,7 @@ class JoinResult:
     venue_fingerprint: str
     zone: str | None
     entries: int
-    clock: OfficeClock | None = field(default=None, compare=False)
-    """None if the office runs an earlier release."""
+    clock: OfficeClock = field(compare=False)
 
 
 async def join_venue(
@@ -137,7 +136,7 @@ async def join_venue(
 
 
 def device_context() -> ssl.SSLContext:
-    return client_context(PROTOCOLS)
+    return client_context([JOIN_PROTOCOL])
 
 
 async def _join(
@@ -162,15 +161,14 @@ async def _join(
     await stream.send(read_own_request(directory))
     data = await stream.receive(bytes_max=ENROLMENT_BYTES_MAX, timeout_s=_RESPONSE_S_MAX)
     response = await trio.to_thread.run_sync(_validate_response, data, directory, assignment, venue_id)
-    clock = await _receive_clock(stream) if stream.protocol in PROTOCOLS_WITH_CLOCK else None
-    may_take_ledger = stream.protocol == LEDGER_PROTOCOL and Role.SETTLEMENT in assignment.roles
-    takes_ledger = may_take_ledger and await receive_ledger(stream, directory / LEDGER_FILE)
-    result = await trio.to_thread.run_sync(_install, directory, response, assignment)
+    clock = await _receive_clock(stream)
+    takes_ledger = Role.SETTLEMENT in assignment.roles and await receive_ledger(stream, directory / LEDGER_FILE)
+    result = await trio.to_thread.run_sync(_install, directory, response, assignment, clock)
     if takes_ledger:
         await send_confirmation(stream)
         await receive_confirmation(stream)
         report("The ledger has moved here from the office's computer.")
-    return replace(result, clock=clock)
+    return result
 
 
 async def _receive_clock(stream: JoinStream) -> OfficeClock:
@@ -215,7 +213,9 @@ def _validate_response(
     return response
 
 
-def _install(directory: Path, response: EnrolmentResponse, assignment: DeviceAssignment) -> JoinResult:
+def _install(
+    directory: Path, response: EnrolmentResponse, assignment: DeviceAssignment, clock: OfficeClock
+) -> JoinResult:
     if not (directory / keys.CERTIFICATE_FILE).exists():
         install_certificate(directory, response)
     identity = keys.load_identity(directory)
@@ -223,7 +223,7 @@ def _install(directory: Path, response: EnrolmentResponse, assignment: DeviceAss
     zone = None if assignment.zone is None else _zone_display_name(assignment.zone, response)
     if zone is not None and not (directory / SETTINGS_FILE).exists():
         write_initial_settings(directory, zone)
-    return JoinResult(identity.certificate, identity.root.fingerprint, zone, entries)
+    return JoinResult(identity.certificate, identity.root.fingerprint, zone, entries, clock)
 
 
 def _zone_display_name(plain: str, response: EnrolmentResponse) -> str:

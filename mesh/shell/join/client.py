@@ -75,5 +75,8 @@ class JoinClient[Result]:
             if await trio.to_thread.run_sync(welcome_pin, stream.certificate) != self.code.pin:
                 raise WrongServer(f"the server at {endpoint} did not issue this code")
             if stream.protocol is None:
-                raise BadCode("this code is for another kind of application. Nothing was sent, and it is still valid")
+                raise BadCode(
+                    "this code is for another kind of application, or its issuer needs an update. Nothing was "
+                    "sent, and it is still valid"
+                )
             return await self.exchange(stream)

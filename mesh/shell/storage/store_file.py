@@ -44,7 +44,7 @@ CREATE TABLE evidence (digest BLOB PRIMARY KEY, body BLOB NOT NULL) WITHOUT ROWI
 _SCHEMA_ADDITIONS: Final = """
 CREATE TABLE IF NOT EXISTS statement (digest BLOB PRIMARY KEY, body BLOB NOT NULL) WITHOUT ROWID;
 """
-"""Backward-compatible additions. Older programs ignore them, so the schema version is unchanged."""
+"""Additions that need no migration, and so no new schema version."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from mesh.office.join_server import JoinServerOptions, run_join_server
 from mesh.office.venue import create_venue
 from mesh.payments.formats.join import DeviceAssignment
 from mesh.payments.join.client import JoinResult, join_venue
-from mesh.payments.join.protocols import APPLICATION_PROTOCOL
+from mesh.payments.join.protocols import JOIN_PROTOCOL
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.output import Output
 from tests.support.deadline import DEADLINE_S
@@ -149,7 +149,7 @@ async def impostor(certificate: Path, key: Path) -> AsyncIterator[tuple[Endpoint
     """Impersonate the office with another certificate. Yield the endpoint and the data received from devices."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
-    context.set_alpn_protocols([APPLICATION_PROTOCOL])
+    context.set_alpn_protocols([JOIN_PROTOCOL])
     received: list[bytes] = []
 
     async def serve(stream: trio.SocketStream) -> None:

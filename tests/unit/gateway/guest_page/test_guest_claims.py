@@ -197,13 +197,11 @@ def test_missing_taps_are_shown_as_a_hold_until_they_arrive(event, guest):
     assert "will be transferred" in guest.sign_in().text and "held back" not in guest.page.text
 
 
-def test_interrupted_list_keeps_the_old_rows_and_is_sent_again(event, monkeypatch):
+def test_interrupted_list_keeps_the_old_rows_and_is_sent_again(event):
     rows, store = {bytes([number]) * 16: bytes(16) for number in range(250)}, event.site.store
     store.add_to_list("codes", "old", [(b"old", b"row")], is_last=True)
     store.add_to_list("codes", "new", [(b"new", b"row")], is_last=False)
     assert (store.list_version("codes"), store.look_up("codes", b"old")) == (None, b"row")
     with serving(event.server) as address:
         GuestPageClient(event.authority, address).send_list("codes", rows)
-        monkeypatch.delitem(office_api.OFFICE_ROUTES, "/office/list")  # As on a page of an earlier version.
-        GuestPageClient(event.authority, address).send_holds({})
     assert {key: value for key in (*rows, b"old", b"new") if (value := store.look_up("codes", key))} == rows

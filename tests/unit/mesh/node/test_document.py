@@ -6,8 +6,10 @@ import threading
 from contextlib import AsyncExitStack
 from copy import deepcopy
 
+import cbor2
 import pytest
 import trio
+from automerge import core as automerge
 
 from mesh.errors import LocalError
 from mesh.node import Document, Text, Whole, feed
@@ -23,6 +25,29 @@ from tests.support.documents import add_line, merge, mesh, notes, put, under_bot
 from tests.support.library_mesh import Mesh, carry
 
 __all__ = ["mesh"]
+
+
+async def test_edits_by_the_recipe_of_an_earlier_manual_stay_readable_and_editable(mesh):
+    recipe, heads = automerge.Document(), []
+
+    async def append(node):
+        entry = await node.append(1000, cbor2.dumps([heads, recipe.get_last_local_change().raw_bytes]))
+        heads[:] = [entry.id]
+
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        with recipe.transaction() as transaction:
+            text = transaction.put_object(automerge.ROOT, "text", automerge.ObjType.Text)
+            transaction.splice_text(text, 0, 0, "rain " * 100)
+            lines = transaction.put_object(automerge.ROOT, "lines", automerge.ObjType.List)
+            transaction.insert(lines, 0, automerge.ScalarType.Str, "old")
+        await append(a)
+        with recipe.transaction() as transaction:
+            transaction.splice_text(text, 4, 496, "!")
+        await append(a)
+        async with (await a.document("document.py")).edit() as root:
+            root["lines"].append("new")
+        await carry(a, b)
+        assert await b.document("document.py") == {"lines": ["old", "new"], "text": "rain!"}
 
 
 async def test_values_survive_a_restart_and_the_loss_of_the_cache(mesh):

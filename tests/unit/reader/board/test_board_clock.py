@@ -6,8 +6,6 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.office import join_server
-from mesh.payments.join import client
-from mesh.payments.join.protocols import APPLICATION_PROTOCOL
 from mesh.payments.running.clock import CLOCK_SOCKET, TIMESYNCD_MARKER
 from reader.board import clock
 from reader.board.device import find_device
@@ -70,12 +68,6 @@ def test_container_gets_the_zone_and_a_note(join):
     (machine.root / CLOCK_SOCKET).unlink()
     assert "cannot be set on this machine" in set_up(machine, board, device)
     assert SET_ZONE in board.commands
-
-
-def test_join_without_the_extension_changes_nothing(join, monkeypatch):
-    monkeypatch.setattr(client, "PROTOCOLS", [APPLICATION_PROTOCOL])
-    machine, board, device = join(Role.READER)
-    assert device.is_enrolled and "changed" not in set_up(machine, board, device)
 
 
 def test_repair_enables_the_service_once(join):

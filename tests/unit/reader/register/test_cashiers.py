@@ -52,10 +52,11 @@ def test_oldest_sign_in_is_evicted():
     assert read_register_state([(REGISTER_KEY, RegisterState(sign_ins).encode())]).sign_ins == sign_ins
 
 
-def test_state_without_screens_has_the_released_format():
+def test_shorter_states_of_earlier_releases_are_read():
     released = bytes.fromhex("8207f5")
     assert read_register_state([(REGISTER_KEY, released)]) == RegisterState(SignIns(7), is_open=True)
-    assert RegisterState(SignIns(7), is_open=True).encode() == released
+    with_screen = bytes.fromhex("8407f581826161086161")
+    assert read_register_state([(REGISTER_KEY, with_screen)]) == RegisterState(SignIns(7, {"a": 8}, "a"), is_open=True)
     with pytest.raises(StorageError):
         read_register_state([(REGISTER_KEY, bytes.fromhex("8407f5810160"))])
 
