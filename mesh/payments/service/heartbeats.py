@@ -52,10 +52,7 @@ class HeartbeatWriter:
             await trio.sleep_until(min(self._schedule.due_s, polled_s + POLL_S))
             await self._device.precedence.yield_to_tap()
             now_s = trio.current_time()
-            if all(uplink.reached for uplink in self._device.uplinks):
-                self._down_since_s = None
-            elif self._down_since_s is None:
-                self._down_since_s = now_s
+            self._track_outage(now_s)
             if (previous := self._previous) is not None:
                 has_reconnected = self._has_uplink(now_s) and not previous.has_uplink
                 self._schedule.set_changed(self._is_outdated(previous), now_s, has_reconnected=has_reconnected)
@@ -63,7 +60,15 @@ class HeartbeatWriter:
                 self._schedule.on_phone(now_s)
             if now_s >= self._schedule.due_s:
                 lags = await self._measure_lags()
-                await self._write(self._compose(lags, trio.current_time()))
+                now_s = trio.current_time()
+                self._track_outage(now_s)  # An uplink that has started meanwhile does not work yet.
+                await self._write(self._compose(lags, now_s))
+
+    def _track_outage(self, now_s: float) -> None:
+        if all(uplink.reached for uplink in self._device.uplinks):
+            self._down_since_s = None
+        elif self._down_since_s is None:
+            self._down_since_s = now_s
 
     def _is_outdated(self, previous: Heartbeat) -> bool:
         device = self._device
