@@ -38,8 +38,13 @@ def duplicate_alert(name: str, evidence: str, *, is_own: bool) -> Alert:
 class DuplicateDetector:
     """The instances that one process has seen, and the resulting warnings."""
 
-    def __init__(self, own: DeviceCertificate, report: Callable[[str], None]) -> None:
-        self.instance = secrets.token_bytes(INSTANCE_BYTES)
+    def __init__(
+        self,
+        own: DeviceCertificate,
+        report: Callable[[str], None],
+        random_bytes: Callable[[int], bytes] = secrets.token_bytes,
+    ) -> None:
+        self.instance = random_bytes(INSTANCE_BYTES)
         self._own, self._report = own, report
         self._instances: dict[int, deque[bytes]] = {}
         """By serial number, the most recent last."""

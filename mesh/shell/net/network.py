@@ -137,7 +137,9 @@ class Network:
         self._cache = PeerCache(self.device.identity)
         self._peer_errors = ConnectionErrors(self.errors, self.device.node)
         self._policy = LinkPolicy(self.device.certificate, self.device.node.revocations)
-        self._duplicates = DuplicateDetector(self.device.certificate, self.report)
+        self._duplicates = DuplicateDetector(
+            self.device.certificate, self.report, self.device.surroundings.random_bytes
+        )
         self.device.alerts.add_source(self._duplicates.alerts)
         self.device.alerts.add_source(lambda: [] if self.device.is_revoked else self._revocation.alerts())
 
