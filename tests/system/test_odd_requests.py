@@ -119,6 +119,7 @@ def assert_all_serve(listeners: Listeners) -> None:
         assert b"<html" in page.getresponse().read()
     with connect_status(listeners.bar, DEADLINE_S) as status:
         assert status.request()["event"] == "status"
+    other.set_alpn_protocols([LINK_PROTOCOL])
     with listeners.tls(listeners.mesh, other)() as link:
         assert link.recv(1), "a bar greets whoever is of its event"
     with listeners.tls(listeners.office, device_context())() as joining:

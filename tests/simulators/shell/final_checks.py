@@ -148,9 +148,19 @@ class FinalChecks:
             digests.add(device.node.frontier.digest())
         return "" if len(digests) == 1 else f"there are {len(digests)} different sets of logs"
 
+    async def _read_converged_logs(self) -> list[dict[bytes, list[bytes]]]:
+        """Read every device's logs. That takes simulated time, so begin again if a timer wrote an entry meanwhile."""
+        while True:
+            await self.wait_for_convergence()
+            devices = [host.opened for host in self._hosts]
+            digest = devices[0].node.frontier.digest()
+            all_logs = [await invariants.read_all_logs(device) for device in devices]
+            if all(device.node.frontier.digest() == digest for device in devices):
+                return all_logs
+
     async def check(self, random_faults: dict[str, int]) -> ShellRunResult:
+        all_logs = await self._read_converged_logs()
         devices = [host.opened for host in self._hosts]
-        all_logs = [await invariants.read_all_logs(device) for device in devices]
         logs = all_logs[0]
         for device, other in zip(devices, all_logs, strict=True):
             require(other == logs, invariants.SAME_BYTES, f"{device.certificate.name} has different logs")
