@@ -23,6 +23,13 @@ def without_gateway_row(night_report):
     return "\n".join(line for line in night_report.splitlines() if not line.startswith("  gateway  "))
 
 
+def without_update_warning(report):
+    """Drop the problem that a night's devices run the release that recorded it."""
+    if "problems" not in report:
+        return report
+    return report | {"problems": [problem for problem in report["problems"] if problem["code"] != "needs_update"]}
+
+
 def assert_same_device_reports(event):
     """Repeat the commands that `make_event.save` recorded."""
     for command, device, lines in json.loads((event.directory / "reports.json").read_bytes()):
@@ -45,7 +52,8 @@ def assert_same_reports(event, *, values=frozenset(), corrections=None):
     for command, output in recorded["printed"].items():
         printed = event.print_report(command, recorded["numbers"])
         if command.endswith("--json"):
-            assert_same_json(parse_json_lines(printed), parse_json_lines(output), command, clock_keys=CLOCK_KEYS)
+            current = [without_update_warning(line) for line in parse_json_lines(printed)]
+            assert_same_json(current, parse_json_lines(output), command, clock_keys=CLOCK_KEYS)
         else:
             text = without_gateway_row(output) if command.startswith("night --dir") else output
             assert_same_text(printed, correct_rows(text, corrections or {}), command, values=values)

@@ -18,7 +18,7 @@ from tests.support.processes.event import unpack_event
 from tests.support.releases import releases_since, unpack
 from tests.support.tiers import first_is_quick
 
-RELEASES = ("e6bce949", "632745f3", "ee4fa9aa", "457151c3", "535a43f4", "6b6ee71b")
+RELEASES = ("e6bce949", "632745f3", "ee4fa9aa", "457151c3", "535a43f4", "6b6ee71b", "522575ca")
 RELEASED_MEMBER = """
 import sys, trio, mesh.node
 

@@ -17,6 +17,7 @@ FORMATS = {
     "457151c3": "21-d17ed72fe1c7 mesh.node 3",
     "535a43f4": "21-d17ed72fe1c7 mesh.node 3",
     "6b6ee71b": "22-91e78195ee93 mesh.node 3",
+    "522575ca": "22-91e78195ee93 mesh.node 3",
 }
 """The format of each release's checkpoint. Only the current one is used as stored."""
 

@@ -55,13 +55,14 @@ CORRECTIONS = {
     "Credits without receipt, no VAT stated  -11.00  -11.00": "",
     "Total  -3.00  -3.36  0.36": "Total  8.00  7.64  0.36\nCredits  11.00",
 }
-"""These releases printed sales of 10.00, because they deducted the credits of 11.00, and owed ann her allowance."""
+"""0.5 printed sales of 10.00, because it deducted the credits of 11.00, and owed ann her allowance."""
 
 
-@pytest.fixture(params=["8ee07756", "f3c1a74c"])
+@pytest.fixture(params=["8ee07756", "f3c1a74c", "522575ca"])
 def event(request, tmp_path, monkeypatch):
     monkeypatch.setenv("TZ", "UTC")
     with TeamFestival(unpack_event(f"{request.param}-crew", tmp_path).directory) as unpacked:
+        unpacked.corrections = {} if request.param == "522575ca" else CORRECTIONS
         yield unpacked
 
 
@@ -82,7 +83,7 @@ def test_recording_has_every_new_entry_kind_and_label(event):
 
 
 def test_read_only_commands_print_what_the_release_printed(event):
-    assert_same_reports(event, corrections=CORRECTIONS)
+    assert_same_reports(event, corrections=event.corrections)
 
 
 @pytest.fixture
@@ -131,10 +132,10 @@ def test_office_keeps_its_files_and_the_till_honours_allowances_and_blocks(event
     eventually(lambda: totals(event, *TOTALS) == [12000, 1500, sum(OWED.values()) - OWED["ann"] - 400])
 
 
-@pytest.mark.parametrize("event", ["f3c1a74c"], indirect=True)
+@pytest.mark.parametrize("event", ["f3c1a74c", "522575ca"], indirect=True)
 def test_postgres_ledger_reports_the_same_and_settles_a_new_sale_once(event, database_address):
     event.move_to_postgres(database_address)
-    assert_same_reports(event, corrections=CORRECTIONS)
+    assert_same_reports(event, corrections=event.corrections)
     (before,) = event.report("settlement show", "settlement")
 
     event.open()

@@ -15,7 +15,7 @@ TENT = {"pegs": 12, "kg": 2.5, "pitched": True, "owner": None, "report": "All dr
 VISITS = {"north": ["Monday"], "west": ["Monday"]}
 
 
-@pytest.fixture(params=["ee4fa9aa", "457151c3", "535a43f4", "6b6ee71b"])
+@pytest.fixture(params=["ee4fa9aa", "457151c3", "535a43f4", "6b6ee71b", "522575ca"])
 def mesh(request, tmp_path):
     return unpack_event(f"{request.param}-documents", tmp_path).directory
 

@@ -40,13 +40,14 @@ UNVERSIONED_ARCHIVES = {
 """The version of each recording whose archives state none."""
 RECORDED = sorted(path.name.removesuffix(".tar.gz") for path in EVENTS.glob("*-issued.tar.gz"))
 WITH_SAMPLES = [name for name in RECORDED if name.startswith("archive")]
-WITH_ARCHIVES = sorted({*UNVERSIONED_ARCHIVES, *RECORDED, "6b6ee71b-laptop"})
+WITH_ARCHIVES = sorted({*UNVERSIONED_ARCHIVES, *RECORDED, "6b6ee71b-laptop", "522575ca-laptop", "522575ca-crew"})
 WITH_STATEMENTS = [
     "f832ccff-finished",
     "e6bce949-adjusted",
     "632745f3-team",
     "8ee07756-crew",
     "f3c1a74c-crew",
+    "522575ca-crew",
     *RECORDED,
 ]
 

@@ -29,7 +29,7 @@ from tests.support.processes.programs import eventually
 pytestmark = pytest.mark.full
 
 
-@pytest.fixture(params=["457151c3", "535a43f4", "6b6ee71b"])
+@pytest.fixture(params=["457151c3", "535a43f4", "6b6ee71b", "522575ca"])
 def event(request, tmp_path, monkeypatch):
     monkeypatch.setenv("TZ", "UTC")
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))

@@ -19,6 +19,8 @@ pytestmark = pytest.mark.full
         ("457151c3-laptop", "backup.tar.gz", "separate-ledger"),
         ("535a43f4-laptop", "backup.tar.gz", "separate-ledger"),
         ("6b6ee71b-laptop", "backup.tar.gz", "separate-ledger"),
+        ("522575ca-laptop", "backup.tar.gz", "separate-ledger"),
+        ("522575ca-crew", "hosted-backup.tar.gz", "ledger"),
     ],
 )
 def test_backup_opens_as_a_copy(tmp_path, recording, name, ledger):

@@ -19,7 +19,7 @@ from tests.support.processes.programs import eventually
 from tests.support.releases import PREVIOUS_RELEASE
 from tests.support.settlement.postgres import postgres
 
-LATER_RELEASES = ("73e99c44", "183df5ac", "b224908f", "ee4fa9aa", "457151c3", "535a43f4", "6b6ee71b")
+LATER_RELEASES = ("73e99c44", "183df5ac", "b224908f", "ee4fa9aa", "457151c3", "535a43f4", "6b6ee71b", "522575ca")
 """These also stored fiscal exports, and itemised sales in their backend."""
 
 

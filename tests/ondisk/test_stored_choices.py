@@ -8,8 +8,9 @@ from tests.support.processes.event import unpack_event
 pytestmark = pytest.mark.full
 
 
-def test_the_office_and_the_register_keep_the_choices(tmp_path):
-    with unpack_event("d3f2893f-choices", tmp_path) as event:
+@pytest.mark.parametrize("commit", ["d3f2893f", "522575ca"])
+def test_the_office_and_the_register_keep_the_choices(tmp_path, commit):
+    with unpack_event(f"{commit}-choices", tmp_path) as event:
         assert OFFERS in event.run("venue", "bars", "show", "--venue", tmp_path / "office")
         register, _ = start_register(event)
         assert "Wine is sold out" in register.request("order wine", "refused", "amber")["reason"]

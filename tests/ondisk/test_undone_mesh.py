@@ -16,7 +16,7 @@ pytestmark = pytest.mark.full
 NOTES = {"diary": DIARY, "report": "All dry today", "warden": "north", "position": [47.1, 8.5]}
 
 
-@pytest.fixture(params=["457151c3", "535a43f4", "6b6ee71b"])
+@pytest.fixture(params=["457151c3", "535a43f4", "6b6ee71b", "522575ca"])
 def mesh(request, tmp_path):
     return unpack_event(f"{request.param}-undone", tmp_path).directory
 
