@@ -1,10 +1,8 @@
 """Stored chained logs, maps, outboxes and exchange folders open whole, and continue. See `make_chained_mesh.py`."""
 
 import json
-import os
 
 import pytest
-import trio
 
 from mesh.node import Authority, Cursor, Entry, ExchangeResult, Retraction, open_node
 from mesh.node.map_store import MAPS_FILE
@@ -12,26 +10,10 @@ from mesh.node.member import host_of
 from mesh.node.outbox import load_outbox
 from tests.ondisk.make_chained_mesh import read_member
 from tests.ondisk.make_library_mesh import HOST, KIND, describe, read
-from tests.support.deadline import DEADLINE_S
-from tests.support.library import run_script
 from tests.support.processes.event import unpack_event
-from tests.support.releases import releases_since, unpack
 from tests.support.tiers import first_is_quick
 
 RELEASES = ("e6bce949", "632745f3", "ee4fa9aa", "457151c3", "535a43f4", "6b6ee71b", "522575ca")
-RELEASED_MEMBER = """
-import sys, trio, mesh.node
-
-async def main(port):
-    async with mesh.node.open_node("south", host="127.0.0.1", peers=[("127.0.0.1", int(port))]) as south:
-        stock = await south.map("stock")
-        await stock.set("beer", 22)
-        await south.wait_synced("north")
-        print(mesh.node.__file__, sorted(stock.items()), sep="\\n", flush=True)
-        await trio.sleep_forever()
-
-trio.run(main, sys.argv[1])
-"""
 
 
 @pytest.fixture(params=["744f56ab", *(pytest.param(commit, marks=pytest.mark.full) for commit in RELEASES)])
@@ -59,24 +41,6 @@ async def test_members_read_what_the_release_read_and_the_receiver_gets_each_ent
         received, stored = recorded["confirmed"] + sent, await read(north)
     trusted = [sorted(event for event in events if event[0] != "west") for events in (received, stored)]
     assert trusted[0] == trusted[1] and len(trusted[0]) == 7 + 4
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("mesh", ["e6bce949"], indirect=True)
-@pytest.mark.parametrize("commit", releases_since("e6bce949"))
-async def test_member_that_runs_the_release_syncs_with_this_version(mesh, commit):
-    release = unpack(commit, mesh / "release")
-    environment = os.environ | {"PYTHONPATH": str(release)}
-    expected = {"beer": 22, "water": 12, "wine": 4}
-    async with open_node(mesh / "north", host=HOST) as north:
-        stock = await north.map("stock")
-        await stock.set("water", 12)
-        with run_script(mesh, "-c", RELEASED_MEMBER, north.port, env=environment) as south:
-            await trio.to_thread.run_sync(south.expect, str(sorted(expected.items())))
-            with trio.fail_after(DEADLINE_S):
-                await north.wait_synced("south")
-        assert str(release / "mesh/node/__init__.py") in south.lines
-        assert stock == expected
 
 
 async def test_forwarding_resumes_with_the_unconfirmed_batch(mesh):

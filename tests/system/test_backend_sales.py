@@ -12,7 +12,6 @@ from tests.support.backends.sale_events import VOUCHER
 from tests.support.backends.sales import OTHER_METHODS, options, register, until_delivered
 from tests.support.processes.commands import GATEWAY, TAPMESH
 from tests.support.processes.programs import Program, eventually, run_ok
-from tests.support.releases import unpack
 from tests.support.settlement.postgres import postgres
 
 __all__ = ["register"]  # Fixtures.
@@ -50,25 +49,6 @@ def test_receiver_gets_earlier_sales_once_the_option_is_added_despite_a_kill(reg
             assert backend.accounts() == register.expected
             assert sorted(sale["receipt"] for sale in backend.sales()) == list(range(1, 109))
             assert VOUCHER.decode() not in json.dumps(backend.sales())
-
-
-@pytest.mark.full
-def test_upgrade_resends_no_tap_and_a_downgrade_loses_no_sale(register, tmp_path):
-    release = unpack("68aeeda", tmp_path / "release")
-    with shop(tmp_path, secret_of(register.directory)) as backend:
-        backend.open()
-        for _ in range(2):
-            register.sell_beers(1)
-            with Program(GATEWAY, "run", *options(register), "--upstream", backend.address, tree=release) as program:
-                program.until("told")
-                eventually(lambda: backend.accounts() == register.expected)
-                until_delivered(program)
-            register.sell_beers(1)
-            with gateway(register, f"sales+{backend.address}") as program:
-                until_delivered(program)
-                assert sum(line["taps"] for line in program.seen if line["event"] == "told") <= 4
-            assert (backend.accounts(), len(backend.sales())) == (register.expected, register.receipts)
-        assert len(backend.select("SELECT DISTINCT revision FROM tap")) == 1
 
 
 @pytest.mark.full

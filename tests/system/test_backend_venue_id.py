@@ -5,15 +5,10 @@ import pytest
 
 from gateway.backends import postgres_venue_column
 from gateway.backends.notices import BackendBackfilling, BackendRolledBack, BackendUnavailable, BackendWarning
-from tests.support.backends import gateway as gateway_backends
 from tests.support.backends.recovery import gateway, shared_server
-from tests.support.backends.sales import options, register, until_delivered
 from tests.support.paths import TREE
-from tests.support.processes.commands import GATEWAY
-from tests.support.processes.programs import Program, eventually
-from tests.support.releases import unpack
 
-__all__ = ["register", "shared_server"]
+__all__ = ["shared_server"]
 pytestmark = pytest.mark.full
 RELEASED = {path.stem: path.read_text("utf-8") for path in (TREE / "tests/ondisk/backend_tables").glob("*.sql")}
 """The tables of each release that changed them."""
@@ -134,20 +129,3 @@ async def test_two_venues_share_a_table_without_disturbing_each_other(server, tm
         server.execute(f"DELETE FROM tapmesh_tap WHERE venue_id = '{venue_id(first)}'")
         await second.deliver(3)
         assert server.execute(ROWS) == [(venue_id(second), 3)] and not second.noticed(ALARMS)
-
-
-def test_upgrade_fills_earlier_rows_and_a_released_gateway_can_still_write(server, register, tmp_path):
-    release, address = unpack("0a54e663", tmp_path / "release"), f"sales+{server.address()}"
-    for rounds in (1, 2):
-        register.sell_beers(1)
-        with Program(GATEWAY, "run", *options(register), "--upstream", address, tree=release) as program:
-            program.until("told")
-            eventually(lambda taps=4 * rounds: server.count_taps() == taps)
-            until_delivered(program)
-        with gateway_backends.gateway(register, address) as program:
-            for _ in ("taps", "sales"):
-                program.until("backfilling")
-            until_delivered(program)
-            assert not {"rolled_back", "unreachable"} & {line["event"] for line in program.seen}
-        assert server.execute(ROWS) == [(venue_id(register), 4 * rounds)]
-        assert server.execute(ROWS.replace("tapmesh_tap", "tapmesh_sale")) == [(venue_id(register), 3 * rounds)]

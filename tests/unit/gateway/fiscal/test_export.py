@@ -14,13 +14,12 @@ from gateway.fiscal.state import Chain
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement_api import OfferedBatch
+from mesh.core.certificate import parse_venue_root
 from mesh.core.kinds import Kind, Role
 from mesh.payments.entries.sale import Order, SaleBody
 from tests.support.factory import NOON_MS, LogWriter, Venue
-from tests.support.processes.commands import TAPMESH
-from tests.support.processes.programs import run_ok
+from tests.support.processes.event import unpack_event
 from tests.support.register.money_log import cash, line
-from tests.support.releases import unpack
 
 DAY_MS = 86_400_000
 ACCEPTED = {"content": {"id": "r", "state": "COMPLETED", "journal": {"signature": "s"}}}
@@ -89,17 +88,12 @@ def test_perpetual_totals_run_on_across_certificates(books, order):
     assert check_export(archive, books.venue.root).sales == 6
 
 
-@pytest.mark.full
 def test_archive_of_a_released_version_still_passes(tmp_path):
-    books = Books(tmp_path / "books")
-    books.venue.device("books", Role.SETTLEMENT).write_directory(books.directory)
-    for _ in range(2):
-        books.sell(books.register("=Bar"), 1200)
-    books.export()
-    old = tmp_path / "old.zip"
-    run_ok(TAPMESH, "fiscal", "export", old, "--dir", books.directory, tree=unpack("68aeeda", tmp_path / "release"))
-    assert {row["perpetual total"] for row in table(old.read_bytes(), "closings.csv")} == {"12.00"}
-    assert check_export(old.read_bytes(), books.venue.root).sales == 2
+    """0.1b kept a separate perpetual total for each of two registers named "=Bar", which each sold 12.00."""
+    unpack_event("68aeeda-export", tmp_path)
+    archive = (tmp_path / "export.zip").read_bytes()
+    assert {row["perpetual total"] for row in table(archive, "closings.csv")} == {"12.00"}
+    assert check_export(archive, parse_venue_root((tmp_path / "root.der").read_bytes())).sales == 2
 
 
 def test_only_accepted_transactions_count_as_declared(books):
