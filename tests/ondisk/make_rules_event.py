@@ -127,6 +127,7 @@ def top_up(night):
         night.till.request("float 100", "drawer")
     for guest in GUESTS:
         night.pay(night.till, "topup 20", guest)
+    for guest in ("deb", "fay"):
         night.numbers[guest] = night.show(night.till, guest)
     for guest in CLONED:
         shutil.copy(night.directory / guest, night.directory / f"{guest}-clone")
@@ -268,7 +269,6 @@ def record(commit, rules, scratch):
         for program in (night.gateway, night.service):
             stop(program)
     keep_only_the_ledger(directory)
-    (directory / "wristbands.json").write_text(json.dumps(night.numbers, indent=1) + "\n", encoding="utf-8")
     commands = ["settlement show", *(["settlement summary", "settlement takings"] if rules >= 4 else [])]
     commands += ["settlement journal"] if rules >= 6 else []
     save(night, f"{commit}-rules{rules}", [(command, "settlement") for command in commands])
