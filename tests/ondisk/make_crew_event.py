@@ -7,6 +7,7 @@ nothing. `test_crew_event.py` states what each guest paid and received.
 import json
 import os
 import re
+import shutil
 import sys
 import threading
 from contextlib import closing, contextmanager
@@ -14,16 +15,14 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.ondisk.make_adjusted_event import REPORTS, save_output
-from tests.ondisk.make_disputed_event import save_postgres_ledger
-from tests.ondisk.make_event import save
-from tests.ondisk.make_reopened_event import DURING_WRITE, archive_night, interrupt, join
-from tests.ondisk.make_team_event import TeamFestival
+from tests.ondisk.festival import DURING_WRITE, REPORTS, TeamFestival, archive_night, interrupt, join, save_output
+from tests.ondisk.make_event import dump_ledger, save
 from tests.support.office import OfficeBrowser
 from tests.support.processes.commands import TAPMESH
-from tests.support.processes.deployment import HOST, peer_option, stop
+from tests.support.processes.deployment import HOST, peer_option, stop, use_database
 from tests.support.processes.programs import Program, free_tcp_ports
 from tests.support.releases import unpack
+from tests.support.settlement.postgres import postgres
 from tests.support.ticket_shop import order
 
 WRISTBANDS = ("ann", "bob", "cem", "cem-lost", "deb", "eve", "fay", "fay-lost")
@@ -155,6 +154,16 @@ def pay_out(event):
     event.export("bank", "--earlier-runs=none")
     (run,) = json.loads(event.office("payouts", "list", "--json"))["runs"]
     event.office("payouts", "debited", run["run"], "16")
+
+
+def save_postgres_ledger(event, scratch):
+    home = shutil.copytree(
+        event.directory / "settlement", scratch / "migrated", ignore=shutil.ignore_patterns("*.sock")
+    )
+    with postgres(shutil.which) as server:
+        use_database(home, server.address())
+        event.run("settlement", "migrate", "--dir", home)
+        (event.directory / "ledger.sql").write_text(dump_ledger(server), encoding="utf-8")
 
 
 def record(commit, scratch):

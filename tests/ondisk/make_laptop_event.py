@@ -14,12 +14,10 @@ from tempfile import TemporaryDirectory
 from mesh.core.kinds import Kind
 from mesh.payments.entries.confirmation import decode_confirmation, standing_id
 from mesh.payments.entries.standings import decode_standing_update
-from tests.ondisk.make_adjusted_event import REPORTS, save_output
+from tests.ondisk.festival import DURING_WRITE, REPORTS, TeamFestival, interrupt, save_output
 from tests.ondisk.make_crew_event import open_office
 from tests.ondisk.make_event import save
 from tests.ondisk.make_relayed_event import read_bodies
-from tests.ondisk.make_reopened_event import DURING_WRITE, interrupt
-from tests.ondisk.make_team_event import TeamFestival
 from tests.support.office import read_join_slip
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import HOST, LOCAL_OPTIONS, peer_option, port_of, start_gateway, stop

@@ -14,9 +14,9 @@ from urllib.request import Request, urlopen
 from mesh.core.kinds import Kind
 from mesh.payments.entries.backend import decode_backend_progress
 from mesh.payments.entries.heartbeat import decode_heartbeat
+from tests.ondisk.festival import TeamFestival
 from tests.ondisk.make_crew_event import open_office, serve_backend
 from tests.ondisk.make_event import save
-from tests.ondisk.make_team_event import TeamFestival
 from tests.support.devices.stored_logs import inspect_directory
 from tests.support.processes.deployment import HOST, LOCAL_OPTIONS, peer_option, stop
 from tests.support.processes.event import phone_address

@@ -12,10 +12,10 @@ from tempfile import TemporaryDirectory
 
 from mesh.core.kinds import Kind
 from mesh.payments.entries.backend import Condition, decode_backend_progress
+from tests.ondisk.festival import TeamFestival
 from tests.ondisk.make_crew_event import serve_backend
 from tests.ondisk.make_event import save
 from tests.ondisk.make_relayed_event import LEDGER, REGISTER, create, read_bodies
-from tests.ondisk.make_team_event import TeamFestival
 from tests.support.processes.deployment import HOST, LOCAL_OPTIONS, peer_option, stop
 from tests.support.processes.programs import eventually
 from tests.support.releases import unpack

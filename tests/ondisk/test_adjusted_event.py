@@ -1,4 +1,4 @@
-"""Ticket credit, adjustments and split payouts of 0.3 open whole, and continue. See `make_adjusted_event.py`.
+"""Ticket credit, adjustments and split payouts of 0.3 open whole, and continue.
 
 Bar A belongs to a trader who pays 10 % commission, and who was granted 4.00 for a power cut. Gate B was lost.
 
@@ -21,7 +21,7 @@ import json
 
 import pytest
 
-from tests.ondisk.make_adjusted_event import ACCOUNTS, TicketedFestival
+from tests.ondisk.festival import ACCOUNTS, TicketedFestival
 from tests.ondisk.recorded_reports import assert_same_reports, totals
 from tests.support.processes.deployment import peer_option
 from tests.support.processes.event import unpack_event

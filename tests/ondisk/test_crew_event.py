@@ -21,8 +21,8 @@ from mesh.core.kinds import Kind
 from mesh.office.backup import read_backup_time_ms
 from mesh.office.hosted import HostedState, read_hosted_state
 from mesh.payments.formats import tap_labels
+from tests.ondisk.festival import TeamFestival, open_second_night
 from tests.ondisk.make_crew_event import open_office, read_replacement_pin
-from tests.ondisk.make_team_event import TeamFestival, open_second_night
 from tests.ondisk.recorded_reports import assert_same_reports, totals
 from tests.support.devices.stored_logs import inspect_directory
 from tests.support.hardware.wristbands import until_gone

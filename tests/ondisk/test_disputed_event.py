@@ -1,4 +1,4 @@
-"""A night of 0.2a with clones, losses and a revocation opens whole. See `make_disputed_event.py`.
+"""A night of 0.2a with clones, losses and a revocation opens whole.
 
 Guest       Paid in  Bought             Someone else bought  Then
 reimbursed  50.00    2.00               3.00 with a clone    a till reimbursed it, and reissued the wristband

@@ -1,4 +1,4 @@
-"""Two nights of 0.2b and their payouts open whole, and continue. See `make_finished_event.py`.
+"""Two nights of 0.2b and their payouts open whole, and continue.
 
 Each guest paid 20.00 in cash onto a keyed wristband, at the bar of a trader who pays 10 % commission.
 
@@ -17,8 +17,8 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from mesh.core.codec import decode_array
+from tests.ondisk.festival import Festival
 from tests.ondisk.figures import assert_same_json
-from tests.ondisk.make_finished_event import Festival
 from tests.ondisk.recorded_reports import assert_same_device_reports
 from tests.support.processes.deployment import Reader
 from tests.support.processes.event import unpack_event

@@ -37,7 +37,10 @@ UNVERSIONED_ARCHIVES = {
     "535a43f4-laptop": 5,
     "535a43f4-issued": 5,
 }
-"""The version of each recording whose archives state none."""
+"""The version of each recording whose archives state none.
+
+In `73e99c44-inferred`, 0.2a archived a night that it had inferred from a restart. No later version has that night.
+"""
 RECORDED = sorted(path.name.removesuffix(".tar.gz") for path in EVENTS.glob("*-issued.tar.gz"))
 WITH_SAMPLES = [name for name in RECORDED if name.startswith("archive")]
 WITH_ARCHIVES = sorted({*UNVERSIONED_ARCHIVES, *RECORDED, "6b6ee71b-laptop", "522575ca-laptop", "522575ca-crew"})

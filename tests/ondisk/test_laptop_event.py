@@ -17,10 +17,10 @@ import pytest
 from gateway.office.backup_status import is_backed_up, overdue_reason
 from mesh.core.kinds import Kind
 from reader.chips.slow_ports import read_slow_ports
+from tests.ondisk.festival import TeamFestival
 from tests.ondisk.make_crew_event import open_office
 from tests.ondisk.make_laptop_event import ARCHIVED_NIGHTS, SLOW_PORT, find_laptop, has_confirmed_standing, open_laptop
 from tests.ondisk.make_relayed_event import read_bodies
-from tests.ondisk.make_team_event import TeamFestival
 from tests.ondisk.recorded_reports import assert_same_reports, totals
 from tests.support.hardware.wristbands import until_gone
 from tests.support.processes.event import unpack_event

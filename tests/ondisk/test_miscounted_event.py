@@ -1,4 +1,4 @@
-"""An evening that 0.1b reported wrongly gives the correct totals today. See `make_miscounted_event.py`.
+"""An evening that 0.1b reported wrongly gives the correct totals today.
 
 Receipt  Cashier  Lines                                           Payments
 1        Anna     2 beers 10.00, 2 cups 4.00                      wristband 14.00
@@ -13,7 +13,6 @@ Receipt  Cashier  Lines                                           Payments
 Anna topped up 50.00 and 10.00. Bert topped up 20.00 and refunded 3.00 without a receipt, and has left the staff list.
 """
 
-import subprocess
 from contextlib import closing
 
 import apsw
@@ -21,13 +20,12 @@ import pytest
 
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
-from tests.ondisk.make_miscounted_event import ARCHIVE
-from tests.support.processes.event import Event
+from tests.support.processes.event import Event, unpack_event
 
 
 @pytest.fixture
 def event(tmp_path):
-    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", f"{ARCHIVE}.tar.gz"], cwd=tmp_path, check=True)
+    unpack_event("68aeeda-miscounted", tmp_path)
     with Event(tmp_path) as unpacked:
         yield unpacked
 

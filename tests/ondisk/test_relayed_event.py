@@ -7,6 +7,7 @@ import pytest
 
 from mesh.office.hosted import HostedState, read_hosted_state
 from mesh.office.venue import read_config
+from tests.ondisk.festival import TeamFestival
 from tests.ondisk.make_crew_event import serve_backend
 from tests.ondisk.make_relayed_event import (
     BACKEND_PORT,
@@ -16,7 +17,6 @@ from tests.ondisk.make_relayed_event import (
     reported_rejections,
     start_ledger,
 )
-from tests.ondisk.make_team_event import TeamFestival
 from tests.ondisk.recorded_reports import assert_same_device_reports
 from tests.support.processes.deployment import peer_option
 from tests.support.processes.event import unpack_event

@@ -1,4 +1,4 @@
-"""Accepted voids, bars' adjustments and a reopening of 0.4 open whole, and continue. See `make_reopened_event.py`.
+"""Accepted voids, bars' adjustments and a reopening of 0.4 open whole, and continue.
 
 Each guest paid in 20.00. The register Mobile moved from the organiser's bar Main to Truck, whose trader Tess pays 10 %
 commission. Three guests left while their sale was being voided, and the office accepted those voids.
@@ -23,8 +23,7 @@ from mesh.payments.entries.night import decode_close
 from mesh.payments.entries.night_mark import decode_sign_off
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.shell.storage.store import OWN_FILE
-from tests.ondisk.make_adjusted_event import ACCOUNTS
-from tests.ondisk.make_team_event import TeamFestival, open_second_night
+from tests.ondisk.festival import ACCOUNTS, TeamFestival, open_second_night
 from tests.ondisk.recorded_reports import assert_same_reports, totals
 from tests.support.devices.stored_logs import inspect_directory
 from tests.support.hardware.wristbands import until_gone

@@ -1,4 +1,4 @@
-"""Bars, the shared office and rules 6 from shortly before 0.4 open whole, and continue. See `make_team_event.py`.
+"""Bars, the shared office and rules 6 from shortly before 0.4 open whole, and continue.
 
 A beer costs 6.50 at the organiser's bar Main, and 7.00 at Tess's Truck, plus 2.00 for the cup. The register Mobile,
 which is no till, moved from Main to Truck after its first sale.
@@ -18,9 +18,8 @@ from contextlib import closing
 import pytest
 
 from mesh.shell.system.file_identity import identify_file
+from tests.ondisk.festival import ACCOUNTS, TeamFestival, open_second_night
 from tests.ondisk.figures import journal_postings
-from tests.ondisk.make_adjusted_event import ACCOUNTS
-from tests.ondisk.make_team_event import TICKETS, TeamFestival, download_journal, open_second_night
 from tests.ondisk.recorded_reports import assert_same_reports, totals
 from tests.support.hardware.wristbands import until_gone
 from tests.support.office import OfficeBrowser
@@ -31,9 +30,15 @@ from tests.support.processes.programs import eventually
 from tests.support.ticket_shop import code_of, order
 
 pytestmark = pytest.mark.full
+TICKETS = {"ANN": "30.00", "DEB": "12.00"}
 PAID_OUT = {"ann": 3000 - 850 + 200, "bob": 3000 - 900 + 200, "cem": 2000 - 900, "deb": 1200 - 850}
 TOTALS = ("paid_in", "sold", "bank_payouts", "lost", "owed")
 PAGES = {"Vera": ["/sales"], "Hugo": ["/sales", "/wristbands"], "Mona": ["/sales", "/wristbands", "/changes"]}
+
+
+def download_journal(browser):
+    browser.wait_for("/summary", "Import account numbers")
+    return browser.get("/summary/csv").body
 
 
 @pytest.fixture
