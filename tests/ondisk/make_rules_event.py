@@ -7,7 +7,6 @@ Never regenerate it. Its keys protect nothing. `test_rules_events.py` states wha
 import json
 import os
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -16,7 +15,6 @@ from tests.ondisk.make_event import save
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import (
     HOST,
-    LOCAL_OPTIONS,
     Reader,
     peer_option,
     port_of,
@@ -40,28 +38,14 @@ CLONED = ("ann", "bob", "cem", "deb")
 PRICES = "product,price,vat,deposit\nBeer,6,20,Cup\nCup,2,20,\n"
 DURING_WRITE = "--tear-after=12"
 AFTER_WRITE = "--tear-at-command=3"
-SIGN_DECISION = """
-import dataclasses, pathlib, sys, trio
-from mesh.shell.office.cases import *
-
-async def sign(office, number):
-    async with open_manager(office) as device:
-        with open_cases(office / MANAGER_DIRECTORY) as source:
-            case = select_case(number, find_cases(source))
-            config = dataclasses.replace(device.venue.document(), rules=3)
-            draft = draft_decision(source, case, CaseAction.UNBLOCK, select_branch("Truck", case), config)
-        await device.append(Lane.CONTROL, Kind.CASE_DECISION, draft.decision.encode())
-
-trio.run(sign, pathlib.Path(sys.argv[1]), sys.argv[2])
-"""
 
 
 class Night(Event):
     """Five registers, of which only Till has a link while they sell."""
 
-    def __init__(self, directory, tree, rules):
+    def __init__(self, directory, tree):
         super().__init__(directory, tree)
-        self.rules, self.numbers = rules, {}
+        self.numbers = {}
 
     def office(self, *arguments):
         return self.run(*arguments, "--venue", self.directory / "office")
@@ -77,11 +61,9 @@ class Night(Event):
         self.service = self.enter_context(start_settlement(self.directory / "settlement", tree=self.tree))
         gateway = start_gateway(self.directory / "gateway", port_of(self.service), tree=self.tree)
         self.gateway = self.enter_context(gateway)
-        if self.rules >= 2:
-            (prices := self.directory.with_name("prices.csv")).write_text(PRICES, encoding="utf-8")
-            self.publish("catalogue", "publish", prices)
-        if self.rules >= 4:
-            self.publish("traders", "assign", "Tess", "Truck", "--commission=10")
+        (prices := self.directory.with_name("prices.csv")).write_text(PRICES, encoding="utf-8")
+        self.publish("catalogue", "publish", prices)
+        self.publish("traders", "assign", "Tess", "Truck", "--commission=10")
         bundle = self.directory.with_name("bootstrap")
         self.office("venue", "starter", "--out", bundle)
         registers = [Reader(self.directory / name.lower(), self, self.tree) for name in REGISTERS]
@@ -123,8 +105,7 @@ class Night(Event):
 
 
 def top_up(night):
-    if night.rules >= 2:
-        night.till.request("float 100", "drawer")
+    night.till.request("float 100", "drawer")
     for guest in GUESTS:
         night.pay(night.till, "topup 20", guest)
     for guest in ("deb", "fay"):
@@ -166,8 +147,8 @@ def issue_replacement_afresh(night):
 
 
 def write_off_lost(night):
-    """From 0.3 on, this posts the missing sales that the office knows of."""
-    night.publish("night", "write-off", "Lost", "--reason=lost", *(["--yes"] if night.rules >= 5 else []))
+    """This posts the missing sales that the office knows of."""
+    night.publish("night", "write-off", "Lost", "--reason=lost", "--yes")
 
 
 def reissue_early(night):
@@ -193,15 +174,9 @@ def return_cups(night):
 def revoke_stolen(night):
     """The cutoff follows all of its taps."""
     stop(night.stolen.program)
-    if night.rules >= 2:
-        night.publish("venue", "publish")
-        night.office("venue", "revoke", "Stolen", *(["--yes"] if night.rules >= 4 else []))
-        night.publish("venue", "publish")
-    else:
-        logs = [log for log in night.report("log ls", "gateway") if log["device"] == "Stolen"]
-        cuts = (f"--cut={log['log']}:{log['heads'][0]['seq']}:{log['heads'][0]['id']}" for log in logs)
-        night.office("venue", "revoke", "Stolen", *cuts)
-        night.start("node", "office/manager", *LOCAL_OPTIONS, peer_option(night.gateway))
+    night.publish("venue", "publish")
+    night.office("venue", "revoke", "Stolen", "--yes")
+    night.publish("venue", "publish")
     eventually(lambda: night.report("settlement show", "settlement")[0]["revoked"])
 
 
@@ -212,29 +187,16 @@ def decide_case(night):
     night.pay(night.till, "refund 1", "deb")
 
 
-def sign_premature_decision(night):
-    """Rules 3 add only decisions, which no office signs under rules 2. So this one is made with 0.2a's modules."""
-    (before,) = night.report("settlement show", "settlement")
-    tree = unpack("73e99c44", night.directory.with_name("next"))
-    arguments = (night.directory / "office", night.numbers["deb"])
-    subprocess.run([sys.executable, "-c", SIGN_DECISION, *arguments], cwd=tree, check=True)
-    night.publish("venue", "publish")
-    eventually(lambda: night.report("settlement show", "settlement")[0]["entries"] > before["entries"])
-
-
 def close(night):
     night.till.request("count 320", "report")
     night.bar.request("count 12", "report")
     for register in (night.till, night.truck, night.bar):
         register.request("close", "closed")
-    if night.rules < 6:
-        write_off_lost(night)
     gateway = night.directory / "gateway"
     eventually(lambda: run(TAPMESH, "night", "--dir", gateway, tree=night.tree).returncode == 0)
     night.run("night", "close", "--dir", gateway, "--out", night.directory / "night-1.zip")
-    if night.rules >= 4:
-        night.publish("night", "end-event")
-        night.publish("traders", "statement", "--out", night.directory / "statements")
+    night.publish("night", "end-event")
+    night.publish("traders", "statement", "--out", night.directory / "statements")
 
 
 def keep_only_the_ledger(directory):
@@ -246,31 +208,25 @@ def keep_only_the_ledger(directory):
 
 def record(commit, rules, scratch):
     (directory := scratch / "event").mkdir()
-    with Night(directory, unpack(commit, scratch / "source"), rules) as night:
+    with Night(directory, unpack(commit, scratch / "source")) as night:
         night.set_up()
         for step in (top_up, spend_twice, leave_gaps, reissue_early, interrupt_writes):
             step(night)
-        if rules >= 6:
-            issue_replacement_afresh(night)
-            write_off_lost(night)  # Early, so that most gaps stay open.
+        issue_replacement_afresh(night)
+        write_off_lost(night)  # Early, so that most gaps stay open.
         stop(night.lost.program)
-        if rules >= 2:
-            return_cups(night)
+        return_cups(night)
         for register in (night.truck, night.bar, night.stolen):
             night.connect(register)
         revoke_stolen(night)
-        if rules == 2:
-            sign_premature_decision(night)
-        if rules >= 3:
-            decide_case(night)
-            close(night)
+        decide_case(night)
+        close(night)
         for register in (night.till, night.truck, night.bar):
             night.wait_until_acknowledged(register)
         for program in (night.gateway, night.service):
             stop(program)
     keep_only_the_ledger(directory)
-    commands = ["settlement show", *(["settlement summary", "settlement takings"] if rules >= 4 else [])]
-    commands += ["settlement journal"] if rules >= 6 else []
+    commands = [f"settlement {report}" for report in ("show", "summary", "takings", "journal")]
     save(night, f"{commit}-rules{rules}", [(command, "settlement") for command in commands])
 
 
