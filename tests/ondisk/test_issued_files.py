@@ -14,7 +14,7 @@ from mesh.shell.identity.keys import read_certificate
 from tests.ondisk.make_issued_files import EVENTS, latest_name
 from tests.ondisk.sample_statements import render_files
 from tests.support.processes.event import unpack_event
-from tests.support.releases import EARLY_RELEASES, RELEASES
+from tests.support.releases import RELEASES
 
 pytestmark = pytest.mark.quick
 
@@ -66,7 +66,7 @@ def read_member(path, name):
 
 
 def test_every_release_and_the_latest_formats_are_recorded():
-    releases = RELEASES[len(EARLY_RELEASES) :]
+    releases = RELEASES[RELEASES.index("73e99c44") :]
     # The first of them had archives, but no traders.
     for issuers, recordings in (releases, WITH_ARCHIVES), (releases[1:], WITH_STATEMENTS):
         missing = set(issuers) - {name.partition("-")[0] for name in recordings}

@@ -1,4 +1,4 @@
-"""Released versions, unpacked from the git history so that tests can run them beside this one."""
+"""The list of releases, and the source of a recent one, unpacked from the git history to run beside this version."""
 
 import fcntl
 import hashlib
@@ -9,34 +9,17 @@ import tomllib
 from configparser import ConfigParser
 from pathlib import Path
 
-import pytest
-
 from tests.support.paths import TREE
 from tests.support.prerequisites import unless_system
 
-EARLY_RELEASES = ("13490da", "68aeeda")
-"""These predate acknowledgement batches, supplements, receipt prints, quotas and the current automerge."""
-RELEASES = (*EARLY_RELEASES, "73e99c44", "f832ccff", "e6bce949", "24ce76de", "f3c1a74c", "535a43f4", "6b6ee71b")
-PREVIOUS_RELEASE = "535a43f4"
+RELEASES = ("13490da", "68aeeda", "73e99c44", "f832ccff", "e6bce949", "24ce76de", "f3c1a74c", "535a43f4", "522575ca")
+"""The final commit of each release. `tests/ondisk/` has the data that they stored."""
+PREVIOUS_RELEASE = "522575ca"
 """The release that users upgrade from. It is not the last of `RELEASES` once this version has been added to them."""
-HAS_RELEASED_AUTOMERGE = sys.version_info < (3, 13)
-"""Early releases pin automerge 1.0.0rc1 (released.lock), which has no wheels for later Python versions."""
-
-
-def releases_since(first):
-    """Return `first` and each later release as test parameters.
-
-    All but `first` and the previous release are soaks, so that CI does not grow with each release.
-    """
-    parameters = []
-    for release in RELEASES[RELEASES.index(first) :]:
-        marks = () if release in {first, PREVIOUS_RELEASE} else pytest.mark.soak
-        parameters.append(pytest.param(release, marks=marks))
-    return parameters
 
 
 def unpack(commit, link):
-    """Make `link` point to a release and its automerge, for use as the `tree` of a program.
+    """Make `link` point to a release from 0.7 on, for use as the `tree` of a program.
 
     The tree must not be changed. It is kept in the virtual environment, so that it is compiled only once.
     """
@@ -75,13 +58,6 @@ def _extract(commit, directory):
     unless_system(has=not done.returncode, lacking=f"the history of this clone lacks {commit}: {done.stderr}")
     shutil.unpack_archive(archive, directory)
     _write_metadata(directory)
-    if "automerge==1.0.0rc1" not in (directory / "pyproject.toml").read_text():
-        return directory
-    if HAS_RELEASED_AUTOMERGE:
-        (directory / "automerge").symlink_to(Path(sys.prefix, "released", "automerge").resolve(strict=True))
-    else:  # Run it with the current automerge, which has moved one name that only an annotation uses.
-        module = directory / "mesh" / "views" / "automerge_document.py"
-        module.write_bytes(module.read_bytes().replace(b", Transaction\n", b"\n"))
     return directory
 
 

@@ -2,9 +2,8 @@
 
 import re
 
-from tests.support import releases
 from tests.support.paths import TREE
-from tests.support.releases import PREVIOUS_RELEASE, RELEASES, releases_since
+from tests.support.releases import PREVIOUS_RELEASE, RELEASES
 
 
 def test_previous_release_is_that_of_the_changelogs_second_section():
@@ -15,7 +14,7 @@ def test_previous_release_is_that_of_the_changelogs_second_section():
     assert commits[previous] == PREVIOUS_RELEASE
 
 
-def test_recording_this_version_does_not_displace_the_previous_release(monkeypatch):
-    monkeypatch.setattr(releases, "RELEASES", (*RELEASES, "this version"))
-    in_ci = [parameter.values[0] for parameter in releases_since(RELEASES[0]) if not parameter.marks]
-    assert in_ci == [RELEASES[0], PREVIOUS_RELEASE]
+def test_every_release_has_recorded_data():
+    recordings = (TREE / "tests/ondisk/events").glob("*.tar.gz")
+    recorded = {path.name.removesuffix(".tar.gz").partition("-")[0] for path in recordings}
+    assert set(RELEASES) <= recorded, "See 'Before a release' in CONTRIBUTING.md"
