@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from mesh.core.kinds import Operation, Role
 from mesh.limits import AMOUNT_MINOR_MAX, CARD_SEQ_MAX
 from mesh.payments.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, WristbandRecord, key_id
+from mesh.payments.formats.wristband_id import card_id
 from reader import card
 from tests.support.factory import EnrolledDevice, Venue
 from tests.support.register.checkout import EUR
@@ -187,11 +188,11 @@ def test_amount_and_seq_overflow_is_rejected():
 def test_a_card_id_depends_on_the_event_key_the_chip_and_the_applet():
     key, uid, serial = bytes(16), b"\x02" * 7, b"\x05" * 8
     ids = {
-        card.card_id(key, uid, serial),
-        card.card_id(b"\x01" * 16, uid, serial),
-        card.card_id(key, uid[:-1], serial),
-        card.card_id(key, uid, serial[:-1]),
-        card.card_id(key, uid[:-1], uid[-1:] + serial),
+        card_id(key, uid, serial),
+        card_id(b"\x01" * 16, uid, serial),
+        card_id(key, uid[:-1], serial),
+        card_id(key, uid, serial[:-1]),
+        card_id(key, uid[:-1], uid[-1:] + serial),
     }
     assert len(ids) == 5 and all(len(one) == 8 for one in ids)
     assert RECORD_BYTES + 64 == SIGNED_RECORD_BYTES

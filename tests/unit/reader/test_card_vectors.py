@@ -10,6 +10,7 @@ from nacl.signing import SigningKey
 from mesh.core.signing import Domain, encode_statement
 from mesh.payments.entries.packed_record import derive_chip_password, derive_wristband_key, expand, pack
 from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, is_writer, key_id, record_hash
+from mesh.payments.formats.wristband_id import card_id
 from reader import card
 
 VECTORS: dict[str, Any] = json.loads((Path(__file__).parents[2] / "vectors" / "card.json").read_text())
@@ -41,7 +42,7 @@ class SeedSigner:
 
 def test_a_card_id_is_the_keyed_hash_of_chip_and_applet():
     case = VECTORS["card_id"]
-    made = card.card_id(*(bytes.fromhex(case[name]) for name in ("card_id_key", "uid", "serial")))
+    made = card_id(*(bytes.fromhex(case[name]) for name in ("card_id_key", "uid", "serial")))
     assert made.hex() == case["card"]
 
 

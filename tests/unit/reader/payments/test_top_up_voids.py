@@ -8,6 +8,7 @@ import pytest
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation, Role
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.wristband_record import RECORD_BYTES
 from mesh.payments.formats.offline_limits import ConfiguredLimits
@@ -15,6 +16,7 @@ from mesh.payments.formatting.labels import operation_label
 from mesh.payments.views.register.day import business_days
 from mesh.payments.views.register.z_report import ReportHeading, z_report_lines
 from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
+from mesh.payments.views.wristbands.view import WristbandsView
 from reader.display.lines import format_line
 from reader.display.panels import steady_panel, transient_panel
 from reader.orders.intent import Basket
@@ -107,7 +109,7 @@ def test_only_the_unused_wristband_of_the_top_up_is_changed(world, bar):
     correct(bar)
     assert notices(bar.hold(other)) == [TapNotice.NOT_THE_ONE_THAT_PAID]
     assert notices(bar.void_last()) == [TapNotice.VOID_ARMED], "a double touch does not cancel it"
-    offline = world.counter("offline", view=type(world.view)())
+    offline = world.counter("offline", view=WristbandsView(rules=RULES_LATEST))
     offline.sale(1)
     assert greens(offline.hold(chip))
     screens = bar.hold(chip)

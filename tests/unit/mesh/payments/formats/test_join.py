@@ -5,6 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh import limits
+from mesh.core import join_messages
 from mesh.core.codec import TooLarge, decode_array, encode
 from mesh.core.enrolment import EnrolmentRequest
 from mesh.core.join_code import secret_digest
@@ -21,7 +22,7 @@ SECRET, DIGEST, VENUE_ID = b"secret!", b"D" * 32, b"V" * 32
 @given(st.binary(max_size=64))
 def test_any_bytes_are_a_message_or_the_peers_fault(data):
     for parse, encode_again in (
-        (join.parse_secret, join.encode_secret),
+        (join_messages.parse_secret, join_messages.encode_secret),
         (join.parse_assignment, join.encode_assignment),
     ):
         try:
@@ -53,8 +54,8 @@ def test_sheet_that_lost_bytes_is_refused():
 
 
 def test_secret_has_the_specified_encoding():
-    assert join.encode_secret(SECRET) == encode([1, SECRET])
-    assert join.parse_secret(encode([1, SECRET])) == SECRET
+    assert join_messages.encode_secret(SECRET) == encode([1, SECRET])
+    assert join_messages.parse_secret(encode([1, SECRET])) == SECRET
 
 
 @pytest.mark.parametrize(
@@ -62,7 +63,7 @@ def test_secret_has_the_specified_encoding():
 )
 def test_malformed_secret_is_refused(fields):
     with pytest.raises(join.BadJoinMessage, match="another version"):
-        join.parse_secret(encode(fields))
+        join_messages.parse_secret(encode(fields))
 
 
 def test_assignment_has_the_specified_encoding_with_its_roles_sorted():
@@ -117,7 +118,7 @@ def test_malformed_assignment_is_refused(fields, message):
 
 def test_oversized_messages_are_not_decoded():
     for parse, limit in (
-        (join.parse_secret, limits.JOIN_ASK_BYTES_MAX),
+        (join_messages.parse_secret, limits.JOIN_ASK_BYTES_MAX),
         (join.parse_assignment, limits.JOIN_REPLY_BYTES_MAX),
     ):
         with pytest.raises(TooLarge):
@@ -125,9 +126,9 @@ def test_oversized_messages_are_not_decoded():
 
 
 def test_refusal_encoding_and_truncation():
-    assert join.encode_refusal("no more bars") == encode([0, "no more bars"])
-    assert join.encode_refusal("x" * 1000) == encode([0, "x" * 1000])
-    assert join.encode_refusal("x" * 1001) == encode([0, "x" * 1000])
+    assert join_messages.encode_refusal("no more bars") == encode([0, "no more bars"])
+    assert join_messages.encode_refusal("x" * 1000) == encode([0, "x" * 1000])
+    assert join_messages.encode_refusal("x" * 1001) == encode([0, "x" * 1000])
 
 
 def test_refusal_is_sanitised():
