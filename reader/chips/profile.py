@@ -48,15 +48,6 @@ class ChipObstacle(Enum):
     """A blank chip needs the event's keys first, and has not been given them."""
 
 
-class SealKind(Enum):
-    """The mechanism that authenticates a chip's records."""
-
-    ED25519 = "ed25519"
-    """A signature, which anyone can verify and which identifies the writing device."""
-    MAC = "mac"
-    """A MAC under a key shared by all readers of the event. Does not identify the writer."""
-
-
 @dataclass(frozen=True, slots=True)
 class ChipIdentity:
     """The hardware identifiers from which the wristband id is derived. They never leave the reader."""

@@ -109,7 +109,7 @@ def test_only_the_unused_wristband_of_the_top_up_is_changed(world, bar):
     correct(bar)
     assert notices(bar.hold(other)) == [TapNotice.NOT_THE_ONE_THAT_PAID]
     assert notices(bar.void_last()) == [TapNotice.VOID_ARMED], "a double touch does not cancel it"
-    offline = world.counter("offline", view=WristbandsView(rules=RULES_LATEST))
+    offline = world.counter("offline", view=WristbandsView(rules=lambda: RULES_LATEST))
     offline.sale(1)
     assert greens(offline.hold(chip))
     screens = bar.hold(chip)
