@@ -8,19 +8,19 @@ import shutil
 import sys
 import tarfile
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
 from packaging.version import Version
 
 from tools.environment import LIBRARIES_LOCK, TREE
+from tools.interpreter import build_interpreter
 from tools.manual.site import build_site
 from tools.version import SOURCES, source_version
 from tools.wheels import GLIBC_MINOR, TIMESTAMP, BuildFailed, Target, fetch_wheels, read_lock, run_pip, runtime_pins
 
 ARCHITECTURES: Final = ("aarch64", "x86_64")
-DEBIAN_PYTHONS: Final = ("3.11", "3.13")
 PIP_LOCK: Final = "requirements-pip.lock"
 CACHE: Final = TREE / "build" / "wheels"
 
@@ -55,20 +55,19 @@ def build_project_wheel(version: str, directory: Path) -> Path:
     return wheel
 
 
-def collect_contents(version: str, architecture: str, pythons: Sequence[str], project: Path) -> dict[str, bytes]:
+def collect_contents(version: str, architecture: str, project: Path) -> dict[str, bytes]:
     """Return the archive's files by name."""
     files = {"LICENSE": TREE / "LICENSE"}
     for name, source in {**_DIRECTORIES, "manual": build_site()}.items():
         files |= {str(name / file.relative_to(source)): file for file in list_files(source)}
-    contents = {"RELEASE": f"{version} {architecture} 2.{GLIBC_MINOR}\n".encode()}
-    pins = read_lock(TREE / LIBRARIES_LOCK)
-    for python in pythons:
-        target = Target(architecture, python)
-        wheels = [*fetch_wheels(runtime_pins(pins, target), target, CACHE), project]
-        contents[f"wheels/python{python}.txt"] = "".join(f"{wheel.name}\n" for wheel in wheels).encode()
-        files |= {f"wheels/{wheel.name}": wheel for wheel in wheels}
-    (pip,) = fetch_wheels(read_lock(TREE / PIP_LOCK), Target(ARCHITECTURES[0], DEBIAN_PYTHONS[0]), CACHE)
-    files[f"wheels/{pip.name}"] = pip
+    target = Target(architecture)
+    pins = runtime_pins(read_lock(TREE / LIBRARIES_LOCK), target)
+    wheels = [*fetch_wheels(pins, target, CACHE), *fetch_wheels(read_lock(TREE / PIP_LOCK), target, CACHE), project]
+    files |= {f"wheels/{wheel.name}": wheel for wheel in wheels}
+    contents = {
+        "RELEASE": f"{version} {architecture} 2.{GLIBC_MINOR}\n".encode(),
+        "python.tar.gz": build_interpreter(architecture),
+    }
     contents |= {name: file.read_bytes() for name, file in files.items()}
     return contents | {"SHA256SUMS": list_checksums(contents)}
 
@@ -83,7 +82,7 @@ def write_archive(contents: Mapping[str, bytes], path: Path) -> None:
     partial = path.with_name(f".{path.name}.partial")
     with (
         partial.open("wb") as file,
-        # Wheels are compressed already.
+        # Python and the wheels are compressed already.
         gzip.GzipFile(filename="", fileobj=file, mode="wb", compresslevel=1, mtime=0) as compressed,
         tarfile.open(fileobj=compressed, mode="w") as archive,
     ):
@@ -97,9 +96,6 @@ def write_archive(contents: Mapping[str, bytes], path: Path) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="make package", description=__doc__)
     parser.add_argument("--arch", action="append", choices=ARCHITECTURES, help="default: both")
-    parser.add_argument(
-        "--python", action="append", choices=("3.11", "3.12", "3.13", "3.14"), help="default: 3.11 and 3.13"
-    )
     parser.add_argument("--output", type=Path, default=Path("dist"), help="default: dist")
     parser.add_argument("--version", type=Version, help="default: derived from the commit")
     options = parser.parse_args()
@@ -109,7 +105,7 @@ def main() -> int:
             project = build_project_wheel(version, Path(temporary))
             for architecture in options.arch or ARCHITECTURES:
                 path = options.output / f"tapmesh-{version}-{architecture}.tar.gz"
-                write_archive(collect_contents(version, architecture, options.python or DEBIAN_PYTHONS, project), path)
+                write_archive(collect_contents(version, architecture, project), path)
                 print(path)
     except (BuildFailed, OSError) as failure:
         print(f"The archive was not built: {failure}.", file=sys.stderr)

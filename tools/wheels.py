@@ -13,10 +13,11 @@ from typing import Final
 
 from packaging.markers import Marker
 
-from tools.environment import SOURCE_ONLY
+from tools.environment import SOURCE_ONLY, TREE
 
-GLIBC_MINOR: Final = 36
-"""Debian 12 has glibc 2.36. Debian 13 gets the same limit, so that both share the wheels with a stable ABI."""
+PYTHON_VERSION: Final = (TREE / ".python-version").read_text(encoding="ascii").strip()
+GLIBC_MINOR: Final = 34
+"""The archive needs glibc 2.34, as in Red Hat Enterprise Linux 9. Ubuntu 22.04 has 2.35, and Debian 12 has 2.36."""
 TIMESTAMP: Final = 1_577_836_800
 """The date of all files, so that builds are reproducible. It is in the past even for a board without a clock."""
 
@@ -31,7 +32,6 @@ class BuildFailed(Exception):
 @dataclass(frozen=True)
 class Target:
     architecture: str
-    python: str
 
     def matches(self, marker: str) -> bool:
         environment = {
@@ -40,8 +40,8 @@ class Target:
             "platform_machine": self.architecture,
             "platform_python_implementation": "CPython",
             "platform_system": "Linux",
-            "python_full_version": f"{self.python}.0",
-            "python_version": self.python,
+            "python_full_version": f"{PYTHON_VERSION}.0",
+            "python_version": PYTHON_VERSION,
             "sys_platform": "linux",
         }
         return not marker or Marker(marker).evaluate(environment)
@@ -49,7 +49,7 @@ class Target:
     def pip_options(self) -> list[str]:
         tags = [*(f"manylinux_2_{minor}" for minor in range(GLIBC_MINOR, 16, -1)), "manylinux2014"]
         platforms = [f"--platform={tag}_{self.architecture}" for tag in tags]
-        return ["--only-binary=:all:", "--implementation=cp", f"--python-version={self.python}", *platforms]
+        return ["--only-binary=:all:", "--implementation=cp", f"--python-version={PYTHON_VERSION}", *platforms]
 
 
 @dataclass(frozen=True)

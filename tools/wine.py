@@ -1,7 +1,7 @@
 """Set up Windows' CPython under Wine in build/.wine, with the locked wheels. Run by `make test-wine`.
 
-It needs an x86-64 machine with Debian's `wine`, `wine64` and `binutils`, and micromamba, which fetches Python from
-conda-forge. Gaps of Wine 8 are filled here, and never in the product.
+It needs an x86-64 machine with Debian's `wine`, `wine64` and `binutils`. Gaps of Wine 8 are filled here, and never in
+the product.
 """
 
 import os
@@ -15,18 +15,15 @@ from typing import Final
 
 from packaging.markers import Marker
 
+from tools.conda import LOCK, fetch_packages, open_part
 from tools.environment import LIBRARIES_LOCK, TREE, digest, is_current
-from tools.wheels import BuildFailed, Target, fetch_wheels, read_lock, runtime_pins
+from tools.wheels import PYTHON_VERSION, BuildFailed, Target, fetch_wheels, read_lock, runtime_pins
 
 HOME: Final = TREE / "build/.wine"
 """The dot keeps setuptools out. It would follow the link of drive Z:, and search the whole machine for packages."""
 PYTHON: Final = HOME / "python/python.exe"
 _PACKAGES: Final = PYTHON.parent / "Lib/site-packages"
-_PROGRAMS: Final = {
-    "wine": "Debian's wine and wine64",
-    "ld": "Debian's binutils",
-    "micromamba": "https://mamba.readthedocs.io",
-}
+_PROGRAMS: Final = {"wine": "Debian's wine and wine64", "ld": "Debian's binutils"}
 _TEST_TOOLS: Final = ("hypothesis", "pytest", "pytest-timeout", "pytest-trio", "pytest-xdist")
 _RANDOM_LIBRARY: Final = "LIBRARY bcryptprimitives\nEXPORTS\nProcessPrng = advapi32.SystemFunction036\n"
 """The one function that Rust's standard library needs and Wine 8 lacks."""
@@ -43,14 +40,14 @@ sys.modules["serial.tools.list_ports_windows"] = types.SimpleNamespace(comports=
 class _Windows(Target):
     def matches(self, marker: str) -> bool:
         system = {"os_name": "nt", "platform_system": "Windows", "sys_platform": "win32", "platform_machine": "AMD64"}
-        python = {"python_version": self.python, "python_full_version": f"{self.python}.9"}
+        python = {"python_version": PYTHON_VERSION, "python_full_version": f"{PYTHON_VERSION}.0"}
         return not marker or Marker(marker).evaluate(system | python)
 
     def pip_options(self) -> list[str]:
-        return ["--only-binary=:all:", f"--python-version={self.python}", f"--platform=win_{self.architecture}"]
+        return ["--only-binary=:all:", f"--python-version={PYTHON_VERSION}", f"--platform=win_{self.architecture}"]
 
 
-_TARGET: Final = _Windows("amd64", "3.11")
+_TARGET: Final = _Windows("amd64")
 
 
 def windows_path(path: Path) -> str:
@@ -73,9 +70,9 @@ def _run(*command: str | Path) -> None:
 
 def _install_python() -> None:
     shutil.rmtree(PYTHON.parent, ignore_errors=True)
-    source = ["--platform=win-64", "--override-channels", "--channel=conda-forge"]
-    _run("micromamba", "create", "--quiet", "--yes", f"--prefix={PYTHON.parent}", *source, f"python={_TARGET.python}")
-    shutil.rmtree(PYTHON.parent / "lib", ignore_errors=True)  # pip in a Unix layout, which would hide Lib.
+    for package in fetch_packages("windows"):
+        with open_part(package, "pkg") as payload:
+            payload.extractall(PYTHON.parent, filter="data")
     pins = runtime_pins(read_lock(TREE / LIBRARIES_LOCK), _TARGET, also=_TEST_TOOLS)
     for wheel in fetch_wheels(pins, _TARGET, HOME / "wheels"):
         with zipfile.ZipFile(wheel) as archive:
@@ -96,7 +93,8 @@ def _install_project() -> None:
 
 
 def set_up() -> None:
-    stamp, inputs = HOME / "stamp", digest((TREE / LIBRARIES_LOCK).read_bytes(), Path(__file__).read_bytes())
+    stamp = HOME / "stamp"
+    inputs = digest(*(path.read_bytes() for path in (TREE / LIBRARIES_LOCK, LOCK, Path(__file__))))
     if not is_current(stamp, inputs):
         if missing := [f"{name} ({source})" for name, source in _PROGRAMS.items() if not shutil.which(name)]:
             raise BuildFailed(f"install {', '.join(missing)}")

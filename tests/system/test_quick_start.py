@@ -1,4 +1,4 @@
-"""Follow docs/tutorials/quick-start.md on three blank Debian 13 machines without internet, through two events.
+"""Follow docs/tutorials/quick-start.md on three blank Debian 13 machines without Python or internet, for two events.
 
 The commands and the devices come from that page. The machines run NetworkManager and timesyncd, and get only the
 archive and their join codes. Each board has an emulated PN532 on a serial port, but no display or browser: the test
@@ -20,6 +20,7 @@ from tests.support.machines.event import Event
 from tests.support.machines.nspawn import machines, router, unavailable_reason, wait_until
 from tests.support.machines.quick_start import Organiser, commands
 from tests.support.machines.register import Register
+from tests.support.machines.tls import PROTOCOLS, tls_server
 from tests.support.wording import NightVerdict
 
 DEVICE_DIRECTORY = "/var/lib/tapmesh/device"
@@ -99,7 +100,7 @@ def count_failed_activations(machine):
 
 def assert_blank_and_offline(machine):
     assert machine.run(". /etc/os-release; echo $ID $VERSION_ID").stdout == "debian 13\n"
-    assert machine.run("command -v tapmesh pip pip3 cc", check=False).stdout == ""
+    assert machine.run("command -v tapmesh python python3 pip pip3 cc", check=False).stdout == ""
     machine.run("systemctl is-active NetworkManager && systemctl is-active systemd-timesyncd")
     wait_until(lambda: len(machine.addresses()) == 2, machine.addresses)
     routes = json.loads(machine.run("ip -4 -json route").stdout) + json.loads(machine.run("ip -6 -json route").stdout)
@@ -232,6 +233,22 @@ def assert_first_event_is_kept(site, event, names):
     assert any(site.laptop.path("/home/organiser/event").rglob("night-1.zip"))
 
 
+def trust_only_the_systems_authorities(machine):
+    """The archive has two copies of OpenSSL, Python's and psycopg's. Try both in a shell, and in the service."""
+    doctor = f"sudo -u tapmesh tapmesh doctor --dir {DEVICE_DIRECTORY}"
+    machine.run("sudo systemctl stop tapmesh-gateway@device")
+    with tls_server(machine) as server:
+        machine.run(f"echo 'upstream = {json.dumps(server.upstreams)}' | sudo tee /etc/tapmesh/device.toml")
+        report = machine.run(doctor, check=False).stdout
+        assert "certificate" in report and not server.trusted_by, report
+        server.add_authority_to_system()
+        report = machine.run(doctor, check=False).stdout
+        wait_until(lambda: server.trusted_by == PROTOCOLS, lambda: report)
+        server.trusted_by.clear()
+        machine.run("sudo systemctl start tapmesh-gateway@device")
+        wait_until(lambda: server.trusted_by == PROTOCOLS, machine.journal)
+
+
 @pytest.mark.timeout(30 * DEADLINE_S)
 @pytest.mark.full
 @pytest.mark.proves("C12")
@@ -260,3 +277,4 @@ def test_blank_boards_sell_after_two_commands_and_move_to_the_next_event(tmp_pat
     with site.organiser.office(site.laptop, NEXT_OFFICE) as office:
         sell_at_second_event(site, Event("Harbour", office))
     assert_first_event_is_kept(site, first, ("Bar A", "Bar B"))
+    trust_only_the_systems_authorities(site.laptop)

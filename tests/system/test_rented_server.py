@@ -53,7 +53,10 @@ def at_office(laptop, command, **options):
 
 
 def visit(laptop, **form):
-    return at_office(laptop, "python3 guest.py " + " ".join(f"{name}={value}" for name, value in form.items()))
+    return at_office(
+        laptop,
+        "/opt/tapmesh/current/bin/python guest.py " + " ".join(f"{name}={value}" for name, value in form.items()),
+    )
 
 
 def sell_and_close(laptop, till, organiser):

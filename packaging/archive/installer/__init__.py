@@ -1,1 +1,1 @@
-"""The archive's installer. It runs on the system's Python, so it uses only the standard library."""
+"""The archive's installer. It runs before any library is installed, so it uses only the standard library."""

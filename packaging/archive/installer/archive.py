@@ -1,16 +1,14 @@
-"""The unpacked archive, and the virtual environment that is made from its wheels."""
+"""The unpacked archive, and the virtual environment that is made from its Python and its wheels."""
 
 import hashlib
 import shutil
-import sys
-import venv
+import tarfile
 import zipfile
 from pathlib import Path
 from typing import Final
 
 from .system import Failed, Refused, run
 
-PYTHON: Final = f"python{sys.version_info.major}.{sys.version_info.minor}"
 RESERVE_BYTES: Final = 100_000_000
 """Space that stays free, so that a running reader can still store its sales."""
 
@@ -27,12 +25,16 @@ class Archive:
 
     def __init__(self, directory: Path) -> None:
         self.version = (directory / "RELEASE").read_text(encoding="ascii").split()[0]
-        names = (directory / "wheels" / f"{PYTHON}.txt").read_text(encoding="ascii").split()
-        self._wheels = [directory / "wheels" / name for name in names]
-        (self._pip,) = (directory / "wheels").glob("pip-*.whl")
+        checksums = (directory / "SHA256SUMS").read_bytes()
+        # The directory may also have files that macOS has added.
+        names = [line.split(maxsplit=1)[1] for line in checksums.decode().splitlines()]
+        wheels = [directory / name for name in names if name.startswith("wheels/")]
+        (self._pip,) = [wheel for wheel in wheels if wheel.name.startswith("pip-")]
+        self._wheels = [wheel for wheel in wheels if wheel != self._pip]
+        self._python = directory / "python.tar.gz"
         self._manual = directory / "manual"
         # Two builds can have the same version number.
-        self._build_id = f"{hashlib.sha256((directory / 'SHA256SUMS').read_bytes()).hexdigest()} {PYTHON}\n"
+        self._build_id = f"{hashlib.sha256(checksums).hexdigest()}\n"
 
     def is_installed_in(self, environment: Path) -> bool:
         """Return whether `environment` was made from this very archive, and still works."""
@@ -45,9 +47,11 @@ class Archive:
         return True
 
     def require_space(self, directory: Path) -> None:
-        # Bytecode and partly filled blocks add about half.
+        with tarfile.open(self._python) as python:
+            python_bytes = sum(member.size for member in python)
         manual_bytes = sum(path.stat().st_size for path in self._manual.rglob("*"))
-        needed = (sum(map(_unpacked_bytes, self._wheels)) + manual_bytes) * 3 // 2 + RESERVE_BYTES
+        # Bytecode and partly filled blocks add about half.
+        needed = (python_bytes + sum(map(_unpacked_bytes, self._wheels)) + manual_bytes) * 3 // 2 + RESERVE_BYTES
         existing = next(path for path in (directory, *directory.parents) if path.exists())
         free = shutil.disk_usage(existing).free
         if free < needed:
@@ -57,8 +61,12 @@ class Archive:
             )
 
     def install_into(self, environment: Path) -> None:
-        """Create a virtual environment with bytecode and the manual, check it, and flush it to disk."""
-        venv.create(environment, symlinks=True)  # Without ensurepip, which Debian packages separately.
+        """Create a virtual environment with Python, bytecode and the manual, check it, and flush it to disk."""
+        run("unpack Python", "tar", "-xzf", self._python, "-C", environment)
+        python = (environment / "python/bin/python", "-I")
+        # The services cannot write here, so they would compile the standard library at every start.
+        run("compile Python's library", *python, "-m", "compileall", "-q", environment / "python/lib")
+        run("create the virtual environment", *python, "-m", "venv", "--without-pip", environment)
         pip = [f"{environment}/bin/python", "-I", f"{self._pip}/pip", "--isolated", "--disable-pip-version-check"]
         options = ["--quiet", "--no-index", "--no-deps", "--no-cache-dir", "--compile", "--root-user-action=ignore"]
         run("install the libraries", *pip, "install", *options, *self._wheels)

@@ -8,7 +8,6 @@
 A failure in any step restores the old program. Data is never restored: that would lose the sales made in between.
 """
 
-import fcntl
 import re
 import signal
 import sys
@@ -152,12 +151,7 @@ def main() -> int:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # Finish even if the SSH connection drops.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        with Path("/run/tapmesh-install.lock").open("w") as lock:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                raise Refused("Another installation of tapmesh is in progress. Wait until it has finished.") from None
-            Installation(Archive(Path.cwd()), Versions(Path("/")), Systemd()).run(downgrade="--downgrade" in sys.argv)
+        Installation(Archive(Path.cwd()), Versions(Path("/")), Systemd()).run(downgrade="--downgrade" in sys.argv)
     except Refused as refusal:
         sys.stderr.write(f"{refusal}\nNothing was changed.\n")
         return 2

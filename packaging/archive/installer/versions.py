@@ -1,7 +1,8 @@
 """The installed versions, and which of them `tapmesh` runs.
 
-Each version is a virtual environment that is never modified, because running programs import lazily. The launcher runs
-the version on trial if there is one, and otherwise the current one. A trial exists only in /run, so a reboot ends it.
+Each version is a virtual environment that contains its own Python, so that removing one cannot break another. It is
+never modified, because running programs import lazily. The launcher runs the version on trial if there is one, and
+otherwise the current one. A trial exists only in /run, so a reboot ends it.
 """
 
 import shutil

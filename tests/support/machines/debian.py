@@ -1,4 +1,4 @@
-"""The root file system of a blank board, built once and cached: Debian 13 with the daemons of Raspberry Pi OS."""
+"""The root file system of a blank board, cached: Debian 13 with Raspberry Pi OS's daemons, and no Python."""
 
 import fcntl
 import hashlib
@@ -13,7 +13,7 @@ SUITE = "trixie"
 OPTIONS = (
     "--mode=root",
     "--variant=apt",
-    "--include=systemd-sysv,dbus,udev,sudo,iproute2,python3,network-manager,systemd-timesyncd,tzdata",
+    "--include=systemd-sysv,dbus,udev,sudo,iproute2,network-manager,systemd-timesyncd,tzdata,ca-certificates",
     *(f"--dpkgopt=path-exclude=/usr/share/{directory}/*" for directory in ("doc", "man", "locale")),
     "--dpkgopt=force-unsafe-io",
 )
@@ -23,17 +23,22 @@ DEFAULT_MIRROR = "http://deb.debian.org/debian"
 def blank_root(*packages):
     """Return the cached root with further packages. It must not be changed; delete it to get newer packages."""
     options = (*OPTIONS, *(f"--include={package}" for package in packages))
+    name = f"{SUITE}-{hashlib.sha256(repr(options).encode()).hexdigest()[:8]}"
+    return cached(name, lambda target: _build(target, options))
+
+
+def cached(name, build):
+    """Return a directory in the user's cache. If it is missing, `build` creates it at the path that it is given."""
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "tapmesh-tests"
-    root = cache / f"{SUITE}-{hashlib.sha256(repr(options).encode()).hexdigest()[:8]}"
     cache.mkdir(parents=True, exist_ok=True)
-    with (cache / "lock").open("w") as lock:
+    with (cache / f"{name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not root.exists():
-            partial = cache / "partial"
+        if not (cache / name).exists():
+            partial = cache / f"{name}.partial"
             shutil.rmtree(partial, ignore_errors=True)
-            _build(partial, options)
-            partial.rename(root)
-    return root.resolve()
+            build(partial)
+            partial.rename(cache / name)
+    return (cache / name).resolve()
 
 
 def _build(target, options):

@@ -60,9 +60,9 @@ class Event:
     def wait_until_settled(self):
         self.office.wait_for("/", f" {money(self.sold.total())} {Figure.IN_LEDGER}")
 
-    def assert_matches(self, laptop, directory):
+    def assert_matches(self, laptop, directory, user="tapmesh"):
         """Compare the books with the ledger in this directory."""
-        report = json.loads(laptop.run(f"tapmesh settlement show --json --dir {directory}", user="tapmesh").stdout)
+        report = json.loads(laptop.run(f"tapmesh settlement show --json --dir {directory}", user=user).stdout)
         assert {bar["device"]: bar["owed_minor"] for bar in report["sold"] if bar["owed_minor"]} == self.sold
         assert sorted(wristband["left_minor"] for wristband in report["left"]) == sorted(self.balances.values())
         assert {account: minor for account, minor in report["accounts"].items() if minor} == {

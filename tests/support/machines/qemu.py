@@ -23,7 +23,7 @@ from tests.support.deadline import DEADLINE_S
 from tests.support.machines import nspawn
 from tests.support.machines.debian import blank_root
 
-_PACKAGES = "linux-image-amd64 hostapd dnsmasq-base rfkill procps iw wpasupplicant wireless-regdb curl udhcpc"
+_PACKAGES = "linux-image-amd64 python3 hostapd dnsmasq-base rfkill procps iw wpasupplicant wireless-regdb curl udhcpc"
 _QEMU = "qemu-system-x86_64"
 _AGENT = """
 import json, os

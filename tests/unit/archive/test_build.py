@@ -32,28 +32,28 @@ def installed_dependencies(requirements, extras=()):
 def test_selection_has_the_runtime_dependencies_and_extras_but_no_development_tools():
     project = tomllib.loads((TREE / "pyproject.toml").read_text("utf-8"))["project"]
     extras = [line for lines in project["optional-dependencies"].values() for line in lines]
-    here = Target(platform.machine(), "{}.{}".format(*sys.version_info))
+    here = Target(platform.machine())
     assert {pin.name for pin in runtime_pins(PINS, here)} == installed_dependencies(project["dependencies"] + extras)
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(
-    ("arch", "python"), [("x86_64", "3.13"), pytest.param("aarch64", "3.11", marks=pytest.mark.soak)]
-)
-def test_archive_is_complete_and_locked(tmp_path, arch, python):
-    command = [sys.executable, "-m", "tools.package", f"--arch={arch}", f"--python={python}", f"--output={tmp_path}"]
+@pytest.mark.parametrize("arch", ["x86_64", pytest.param("aarch64", marks=pytest.mark.soak)])
+def test_archive_is_complete_and_locked(tmp_path, arch):
+    command = [sys.executable, "-m", "tools.package", f"--arch={arch}", f"--output={tmp_path}"]
     with tarfile.open(subprocess.check_output(command, cwd=TREE, text=True).strip()) as archive:
         assert all(member.isfile() and (member.uid, member.uname) == (0, "") for member in archive)
         files = {member.name.partition("/")[2]: archive.extractfile(member).read() for member in archive}
+    assert len({name.lower() for name in files}) == len(files)  # FAT ignores case.
     digests = {name: hashlib.sha256(data).hexdigest() for name, data in files.items() if name != "SHA256SUMS"}
     assert files["SHA256SUMS"].decode().splitlines() == [f"{digests[name]}  {name}" for name in sorted(digests)]
-    assert {"install", "installer/main.py", "systemd/tapmesh-reader@.service"} < set(files)
+    assert {"install", "python.tar.gz", "installer/main.py", "systemd/tapmesh-reader@.service"} < set(files)
     assert {"manual/index.html", "manual/searchindex.js", "manual/_images/office.png"} < set(files)
 
-    pins = {pin.name: pin for pin in runtime_pins(PINS, Target(arch, python))}
-    wheels = {parse_wheel_filename(name)[0]: name for name in files[f"wheels/python{python}.txt"].decode().split()}
+    pins = {pin.name: pin for pin in [*runtime_pins(PINS, Target(arch)), *read_lock(TREE / "requirements-pip.lock")]}
+    names = [name.removeprefix("wheels/") for name in files if name.startswith("wheels/")]
+    wheels = {parse_wheel_filename(name)[0]: name for name in names}
     assert set(wheels) == {*pins, "tapmesh"}
     for package, name in wheels.items():
         assert package in ("tapmesh", "pydes") or digests[f"wheels/{name}"] in pins[package].hashes
         assert name.endswith(("-none-any.whl", f"_{arch}.whl"))
-        assert min(map(int, re.findall(r"manylinux_2_(\d+)", name)), default=17) <= 36
+        assert min(map(int, re.findall(r"manylinux_2_(\d+)", name)), default=17) <= 34

@@ -1,7 +1,10 @@
 """The archive's `install` script refuses unsuitable machines and damaged files before it starts the installer."""
 
-import os
+import fcntl
+import io
 import subprocess
+import sys
+import tarfile
 
 import pytest
 
@@ -14,20 +17,30 @@ SCRIPT = TREE / "packaging/archive/install"
 STUB = b"import os, sys\ndef main(): print('installing from', os.getcwd(), *sys.argv[1:])\n"
 
 
-@pytest.fixture
-def unpack(tmp_path, require_program, require_system):
-    require_program("systemd-sysusers")
-    system_python = os.path.realpath("/usr/bin/python3").removeprefix("/usr/bin/")
-    require_system(system_python.startswith("python3."), "there is no /usr/bin/python3")
+def pack_python(script):
+    packed, data = io.BytesIO(), f"#!/bin/sh\n{script}\n".encode()
+    with tarfile.open(fileobj=packed, mode="w:gz") as archive:
+        member = tarfile.TarInfo("python/bin/python")
+        member.size, member.mode = len(data), 0o755
+        archive.addfile(member, io.BytesIO(data))
+    return packed.getvalue()
 
-    def unpack(version="0.2.9", architecture="aarch64", python=system_python):
+
+@pytest.fixture
+def unpack(tmp_path, require_program):
+    """Write archives whose script has its /opt and its lock in `tmp_path`."""
+    require_program("systemd-sysusers")
+    script = SCRIPT.read_text().replace("=/opt/", f"={tmp_path}/opt/").replace(">/run/", f">{tmp_path}/")
+
+    def unpack(version="0.2.9", architecture="aarch64", python=f"exec '{sys.executable}' \"$@\""):
         directory = tmp_path / "USB stick" / f"tapmesh-{version}-{architecture}"
         contents = {
-            "install": SCRIPT.read_bytes(),
+            "install": script.encode(),
             "installer/main.py": STUB,
             "RELEASE": f"{version} {architecture} 2.36\n".encode(),
             "docs/a page.md": b"text",
-            f"wheels/{python}.txt": b"",
+            "wheels/pip.whl": b"",
+            "python.tar.gz": pack_python(python),
         }
         for name, data in (contents | {"SHA256SUMS": list_checksums(contents)}).items():
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
@@ -39,9 +52,10 @@ def unpack(tmp_path, require_program, require_system):
 
 @pytest.fixture
 def install(tmp_path):
-    def install(*arguments, machine="aarch64", bits=64, user=0, libc="echo glibc 2.41"):
+    def install(*arguments, machine="aarch64", bits=64, user=0, libc="echo glibc 2.41", free_mb=1000):
         programs = {
             "uname": f"echo {machine}",
+            "stat": f"echo {free_mb} '* 1000000'",
             "id": f"echo {user}",
             "getconf": f'if [ "$1" = LONG_BIT ]; then echo {bits}; else {libc}; fi',
         }
@@ -49,7 +63,9 @@ def install(tmp_path):
             (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
             (tmp_path / name).chmod(0o755)
         environment = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
-        return subprocess.run(["sh", *arguments], env=environment, capture_output=True, text=True, check=False)
+        done = subprocess.run(["sh", *arguments], env=environment, capture_output=True, text=True, check=False)
+        assert not any(tmp_path.glob("opt/*"))
+        return done
 
     return install
 
@@ -67,15 +83,28 @@ def assert_refused(done, reason):
         ({"machine": "x86_64"}, "for aarch64, but this machine is x86_64"),
         ({"user": 1000}, "use sudo"),
         ({"libc": "echo glibc 2.31"}, "needs glibc 2.36 or later, but this system has glibc 2.31"),
-        ({"libc": "false"}, "another C library"),
+        ({"libc": "false"}, "another C library, such as musl"),
+        ({"free_mb": 150}, "MB are needed, and 150 MB are free"),
     ],
 )
 def test_unsuitable_machine_is_refused(unpack, install, machine, reason):
     assert_refused(install(unpack() / "install", **machine), reason)
 
 
-def test_unsupported_python_is_refused(unpack, install):
-    assert_refused(install(unpack(python="python3.99") / "install"), "needs Python 3.99, but this system has Python 3.")
+def test_python_that_cannot_run_is_refused(unpack, install):
+    directory = unpack(python="echo Permission denied >&2; exit 126")
+    assert_refused(install(directory / "install"), "Python does not run on this machine:\nPermission denied")
+
+
+def test_second_installer_is_refused(unpack, install, tmp_path):
+    with (tmp_path / "tapmesh-install.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        assert_refused(install(unpack() / "install"), "Another installation of tapmesh is in progress")
+
+
+def test_python_left_by_a_power_cut_is_replaced(unpack, install, tmp_path):
+    (tmp_path / "opt/.tapmesh-installer/python/bin/python/half").mkdir(parents=True)
+    assert install(unpack() / "install").returncode == 0
 
 
 def test_unknown_argument_is_refused(unpack, install):

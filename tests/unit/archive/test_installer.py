@@ -6,13 +6,14 @@ import os
 import shutil
 import subprocess
 import sys
+import tarfile
 import zipfile
 from dataclasses import replace
 
 import pytest
 import trio
 from installer import system
-from installer.archive import PYTHON, Archive
+from installer.archive import Archive
 from installer.main import Installation
 from installer.services import Service, reports_ready
 from installer.system import Failed, Refused
@@ -275,13 +276,16 @@ def test_command_of_another_installer_is_not_overwritten(tmp_path):
 
 def test_too_little_disk_space_is_refused(tmp_path, monkeypatch):
     (tmp_path / "wheels").mkdir()
-    for name, text in {"RELEASE": "1", "SHA256SUMS": "", f"wheels/{PYTHON}.txt": "pip-1.whl"}.items():
+    for name, text in {"RELEASE": "1", "SHA256SUMS": "00  wheels/a-1.whl\n00  wheels/pip-1.whl\n"}.items():
         (tmp_path / name).write_text(text)
-    with zipfile.ZipFile(tmp_path / "wheels/pip-1.whl", "w") as wheel:
+    with zipfile.ZipFile(tmp_path / "wheels/a-1.whl", "w") as wheel:
         wheel.writestr("module.py", bytes(2_000_000))
+    (tmp_path / "python").write_bytes(bytes(4_000_000))
+    with tarfile.open(tmp_path / "python.tar.gz", "w:gz") as python:
+        python.add(tmp_path / "python")
     usage = shutil.disk_usage(tmp_path)._replace(free=50_000_000)
     monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
-    with pytest.raises(Refused, match=r"10\d MB are needed, and 50 MB are free"):
+    with pytest.raises(Refused, match="109 MB are needed, and 50 MB are free"):
         Installation(Archive(tmp_path), Versions(tmp_path), Board(tmp_path)).run(downgrade=False)
     assert not (tmp_path / "opt").exists()
 
