@@ -63,7 +63,7 @@ def fetch_package(url: str, digest: str, path: Path) -> Path:
 def open_part(package: Path, part: str) -> tarfile.TarFile:
     """Open the "pkg" or the "info" of a package."""
     with zipfile.ZipFile(package) as parts:
-        return tarfile.open(fileobj=io.BytesIO(parts.read(f"{part}-{package.stem}.tar.zst")), mode="r:zst")
+        return tarfile.open(fileobj=io.BytesIO(parts.read(f"{part}-{package.stem}.tar.zst")))
 
 
 def _solve(platform: str) -> dict[str, str]:

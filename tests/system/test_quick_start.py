@@ -235,15 +235,16 @@ def assert_first_event_is_kept(site, event, names):
 
 def trust_only_the_systems_authorities(machine):
     """The archive has two copies of OpenSSL, Python's and psycopg's. Try both in a shell, and in the service."""
-    doctor = f"sudo -u tapmesh tapmesh doctor --dir {DEVICE_DIRECTORY}"
+    by_hand = f"sudo -u tapmesh tapmesh gateway run --dir {DEVICE_DIRECTORY}"
     machine.run("sudo systemctl stop tapmesh-gateway@device")
     with tls_server(machine) as server:
         machine.run(f"echo 'upstream = {json.dumps(server.upstreams)}' | sudo tee /etc/tapmesh/device.toml")
-        report = machine.run(doctor, check=False).stdout
-        assert "certificate" in report and not server.trusted_by, report
+        with machine.running(by_hand) as output:
+            wait_until(lambda: server.refusals or server.trusted_by, output)
+        assert not server.trusted_by
         server.add_authority_to_system()
-        report = machine.run(doctor, check=False).stdout
-        wait_until(lambda: server.trusted_by == PROTOCOLS, lambda: report)
+        with machine.running(by_hand) as output:
+            wait_until(lambda: server.trusted_by == PROTOCOLS, output)
         server.trusted_by.clear()
         machine.run("sudo systemctl start tapmesh-gateway@device")
         wait_until(lambda: server.trusted_by == PROTOCOLS, machine.journal)

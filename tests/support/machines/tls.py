@@ -1,8 +1,7 @@
 """A TLS server on a machine's loopback interface, which stands in for a public one."""
 
-import socket
 import ssl
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from socketserver import ThreadingTCPServer
 from threading import Thread
 
@@ -16,7 +15,8 @@ class TlsServer(ThreadingTCPServer):
     """Hangs up after the handshake. `trusted_by` has the protocols of the clients that accepted the certificate."""
 
     def __init__(self, machine):
-        self._machine, self._pem, self.trusted_by = machine, machine.directory / "server.pem", set()
+        self._machine, self._pem = machine, machine.directory / "server.pem"
+        self.trusted_by, self.refusals = set(), []
         write_certificate(self._pem)
         self._tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
         self._tls.load_cert_chain(self._pem)
@@ -29,10 +29,13 @@ class TlsServer(ThreadingTCPServer):
             f"postgresql://taps@{address}/shop?sslrootcert=system&sslnegotiation=direct",
         ]
 
-    def finish_request(self, request: socket.socket, client_address):
+    def finish_request(self, request, client_address):
         request.settimeout(DEADLINE_S)
-        with suppress(OSError), self._tls.wrap_socket(request, server_side=True) as connection:
-            self.trusted_by.add(connection.selected_alpn_protocol() or "http/1.1")
+        try:
+            with self._tls.wrap_socket(request, server_side=True) as connection:
+                self.trusted_by.add(connection.selected_alpn_protocol() or "http/1.1")
+        except OSError as error:
+            self.refusals.append(error)
 
     def add_authority_to_system(self):
         certificate = "".join(self._pem.read_text().partition("-----END CERTIFICATE-----\n")[:2])
