@@ -10,8 +10,8 @@ from mesh.testing.scenario import Scenario
 def as_toml(scenario: Scenario) -> str:
     """Return TOML that :func:`mesh.testing.scenario.parse_scenario` parses into an equal scenario.
 
-    >>> from mesh.testing.scenario import Zone
-    >>> print(as_toml(Scenario("small", (Zone("north", readers=1),), seed=17, rules=6)))
+    >>> from mesh.testing.scenario import ZoneConfig
+    >>> print(as_toml(Scenario("small", (ZoneConfig("north", readers=1),), seed=17, rules=6)))
     name = "small"
     seed = 17
     rules = 6

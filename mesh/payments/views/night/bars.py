@@ -92,8 +92,9 @@ class BarDescription:
         if (problem := self.problem()) is not None and (self.progress.is_complete or problem.code != "written_off"):
             return problem.remedy
         if self.timing.phase is not Phase.CLOSING:
+            needs_manager = not self.progress.part.numbers_nights and self.timing.offers_closing(self.progress)
             is_active = self.progress.state is DeviceState.ACTIVE
-            return self._close() if is_active and self._is_behind else None
+            return self._close() if is_active and (needs_manager or self._is_behind) else None
         if self.progress.state in OPEN_STATES and self.presence.awaits_courier:
             return "When it has stopped selling, close the night there. Then send a courier."
         if self.progress.state is DeviceState.NOT_OPENED:
@@ -108,6 +109,8 @@ class BarDescription:
         close_for = self.remedies.close_for(part.device, self.night)
         if part.current_night > self.night:
             return advise("Closing its current night will close this one too. To do that now, ", close_for)
+        if not part.numbers_nights:  # Its logs are all of 0.2a or earlier, so no close in them names this night.
+            return advise("When it has stopped selling and has synced, ", close_for)
         if part.close is None and part.is_reopened:
             return "When it has stopped selling, close the night there again (type 'close')."
         if self._is_behind:
@@ -139,7 +142,7 @@ class BarDescription:
             text += f" A courier was due by {self.wording.clock(due_ms)}."
         if not self.timing.offers_closing(self.progress):
             return self._blocking("silent", text, f"Check its power. {self._fetch}.")
-        if part.current_night > self.night:
+        if not part.numbers_nights or part.current_night > self.night:
             return self._blocking("silent", text, advise("Check its power and its connection. ", self._close()))
         steps = f"Check its power, and close the night there. {self._fetch}. If it is missing or stolen, revoke it."
         remedy = self._or_write_off(steps, "it is dead and you have it")

@@ -20,7 +20,7 @@ from mesh.core.revocation import (
 )
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
-from mesh.replication.messages import Announce, BatchMessage, Bye
+from mesh.replication.messages import Announce, BatchMessage, Bye, RevocationNotice
 from mesh.replication.trust import TrustView
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.replication.batches import FILLER, filled
@@ -230,15 +230,15 @@ def test_revocation_closes_the_link_immediately():
 
 
 @pytest.mark.proves("M7")
-def test_revoked_device_gets_only_a_bye():
+def test_revoked_device_gets_only_its_revocation_and_a_bye():
     replica = World().join(OTHER)
     replica.append(replica.open_log(), FILLER, b"secret")
     deliver(replica, VENUE.revocation(BAR))
     bar = Puppet(replica, BAR, hello=False)
     assert not bar.connected
-    received = bar.heard()
-    assert received
-    assert all(isinstance(message, Bye) and "revoked" in message.reason for message in received)
+    notice, bye = bar.heard()
+    assert notice == RevocationNotice(VENUE.revocation(BAR))
+    assert isinstance(bye, Bye) and "revoked" in bye.reason
 
 
 @pytest.mark.proves("M7")
