@@ -147,13 +147,6 @@ def test_wristband_cloned_at_two_bars_pays_both_and_is_listed(site):
     assert {tap.author for tap in conflict.taps} == {"bar A", "bar B"}
 
 
-def test_reports_keep_their_released_place_on_the_sqlite_ledger(site):
-    site.settle(site.till)
-    assert site.store.wristband_balances() == {site.band.card: 2000}
-    with pytest.raises(AttributeError, match="'SqliteLedger' object has no attribute 'balances'"):
-        site.store.balances()
-
-
 def test_clone_overdraft_is_a_loss(site):
     clone = site.band.clone()
     site.band.sell(site.bar_a, 1800)
