@@ -58,8 +58,8 @@ def show(venue: Path) -> None:
 def on(venue: Path, personalise: str | None, *, keyed_only: bool | None, **network: Any) -> None:
     """Turn keyed wristbands on, or change their settings.
 
-    Every reader and till must have run this version once. They are sent the keys first, and the setting takes effect
-    when all have confirmed them. If some have not, repeat this command later.
+    Every reader and till is sent the keys first, and the setting takes effect when all have confirmed them. If some
+    have not, repeat this command later.
 
     \b
     Examples:

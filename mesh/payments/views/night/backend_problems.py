@@ -31,7 +31,7 @@ def backend_problems(rows: Sequence[BackendStatus], wording: Wording, *, is_comp
         # Until the night is complete, more sales may come.
         if not row.delivered_by and (text or not is_complete):
             text = f"{text or f'The backend {name} may fall behind.'} {_describe_absence(row)}"
-        if row.id and text:
+        if text:
             code = BEHIND if row.delivered_by else UNATTENDED
             yield Problem(code, Severity.WARNING, row.name, text, _advise(row), occurrence=_occurrence(row))
 

@@ -32,7 +32,6 @@ class BackendState(StrEnum):
 @dataclass(frozen=True, slots=True)
 class BackendStatus:
     id: str
-    """Empty if only the fault of an earlier release names the backend."""
     name: str
     state: BackendState
     delivered_by: tuple[str, ...]

@@ -105,7 +105,7 @@ def _merge(serials: Iterable[int], groups: Iterable[set[int]]) -> dict[int, froz
 
 
 def _serves_phones(views: DeviceViews, log: LogHeartbeats) -> bool:
-    """Older releases do not announce an access point, but they report phones."""
+    """A phone's visit shows an access point too, also before its announcement has arrived."""
     if views.confirmations.has_confirmed(log.device, access_point_id(log.log_id)):
         return True
     return any(contact.type is ContactType.PHONE for contact in log.contacts)
