@@ -14,6 +14,7 @@ from mesh.core.kinds import Role
 from mesh.core.text import format_list
 from mesh.payments.entries.release import THIS_RELEASE, Release
 from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.remedies import ShowDevices, advise
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.liveness import newest_by_device
@@ -47,12 +48,20 @@ def find_outdated(releases: Mapping[int, Release], in_use: Iterable[DeviceCertif
 
 def release_problems(holdings: Holdings, presence: PresenceSection) -> Iterator[Problem]:
     outdated = find_outdated(find_releases(holdings.views, holdings.certificate), presence.in_use)
-    if holdings.views.closes.last_night() is not None:  # After the event, a device that is packed away does no harm.
-        outdated = [device for device in outdated if presence.devices[device.serial].is_active]
+    if holdings.views.closes.last_night() is not None:
+        # After the event, a device that is packed away does no harm. The ledger is needed until the last payout.
+        outdated = [
+            device
+            for device in outdated
+            if presence.devices[device.serial].is_active or Role.SETTLEMENT in device.roles
+        ]
     if not outdated:
         return
     names = [device.name for device in outdated]
     text = f"{format_list(names, _NAMES_MAX)} {'needs' if len(names) == 1 else 'need'} an update."
     subject = names[0] if len(names) == 1 else f"{len(names)} devices"
-    remedy = "Install the same release on every machine. An older one may ignore blocks, prices and decisions."
+    remedy = advise(
+        ShowDevices().offer("Install the same release on every machine."),
+        " An older one may ignore blocks, prices and decisions.",
+    )
     yield Problem(NEEDS_UPDATE, Severity.WARNING, subject, text, remedy, occurrence=" ".join(names))

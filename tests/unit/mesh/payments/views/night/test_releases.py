@@ -6,6 +6,7 @@ from mesh.core.codec import encode
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import PeerError
 from mesh.payments.entries.heartbeat import Heartbeat, UplinkState
+from mesh.payments.entries.night_mark import NightEvent
 from mesh.payments.entries.release import THIS_RELEASE, UNSTATED, Release, ReleaseReport, decode_release_report
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.service.night import open_holdings
@@ -87,6 +88,16 @@ def test_ledger_has_the_release_that_a_connected_device_reports(site):
     assert site.warnings() == ["Ledger needs an update."]
     site.run(south, ledgers={party(ledger): THIS_RELEASE}, uplink=UplinkState(None, 0), age_s=20)
     assert site.warnings() == []
+
+
+def test_after_the_event_only_running_devices_and_the_ledger_need_an_update(site):
+    ledger = site.enrol("Ledger", Role.SETTLEMENT)
+    site.run(site.observer, ledgers={party(ledger): UNSTATED})
+    site.run(site.enrol("Packed"), UNSTATED, age_s=3000)
+    site.run(site.enrol("Till", Role.TILL), UNSTATED)
+    assert site.warnings() == ["Ledger, Packed, Till need an update."]
+    site.mark(NightEvent.EVENT_ENDED, 1)
+    assert site.warnings() == ["Ledger, Till need an update."]
 
 
 def test_only_a_ledger_can_be_reported_by_another_device(site):
