@@ -33,11 +33,13 @@ def test_refusals_name_controls_and_change_nothing(tmp_path):
             ("limits", {"velocity_taps": "1/2"}, "number of taps must be a whole number"),
             ("venue", {"seller_name": "x" * 999, "rounding": "1"}, "'Seller's legal name' takes at most"),
             ("venue", {"fiscal": "xx"}, "'Fiscal reporting' takes fr or none"),
-            ("keys", {"step": "on"}, "permanently gone, retire it. Retire"),
         ]:
             text = browser.submit(page, f"/settings/{form}", **fields).text
             assert message in text and "--" not in text and "'tapmesh" not in text
         assert read_config(venue) == before
+        text = browser.submit(page, "/settings/keys", step="on").text
+        assert "waiting for 1 of 1 device" in text and "If it was destroyed, retire it." in text
+        assert "--" not in text and "'tapmesh" not in text
 
 
 @pytest.fixture
