@@ -15,6 +15,7 @@ from click.testing import CliRunner
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.cli import main
+from mesh.core.certificate import parse_venue_root
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.running.device import open_device
@@ -247,9 +248,17 @@ async def test_tap_pauses_a_load(receiver, mock_clock):
     assert (during_tap, device.entries_held) == (2, 4)
 
 
-WITHOUT_STORES = ("-issued.tar.gz", "-inferred.tar.gz")
-"""These have only archives and statements."""
+WITHOUT_STORES = ("-issued.tar.gz", "-inferred.tar.gz", "-export.tar.gz")
+"""These have only archives, statements and fiscal exports."""
 STORED_EVENTS = sorted(path for path in ONDISK.glob("events/*.tar.gz") if not path.name.endswith(WITHOUT_STORES))
+
+
+def find_root(store, top):
+    """A laptop may also hold a rehearsal, so each device is read as part of its own event."""
+    if (top / "root.der").exists():  # The recording has only ledgers.
+        return parse_venue_root((top / "root.der").read_bytes())
+    device = store if (store.parent / "root.pem").exists() else min(top.rglob("own.db"))
+    return read_device_certificates(device.parent)[0]
 
 
 @pytest.mark.parametrize("fixture", [ONDISK / "001_first_venue", *STORED_EVENTS], ids=lambda path: path.name)
@@ -258,11 +267,11 @@ def test_files_of_released_versions_are_read_whole(tmp_path, fixture):
         shutil.copytree(fixture, tmp_path / "old")
     else:
         subprocess.run(["tar", "-xzf", fixture, "-C", tmp_path], check=True)
-    first_store = min(tmp_path.rglob("own.db"))
     counts = {"own.db": "sum(last_seq - first_seq + 1) FROM run", "settlement.db": "count(*) FROM entry"}
-    for path in (path for name in counts for path in tmp_path.rglob(name)):
-        # A laptop may also hold a rehearsal, so each device is read as part of its own event.
-        root = read_device_certificates((path if path.name == "own.db" else first_store).parent)[0]
+    stores = [path for name in counts for path in tmp_path.rglob(name)]
+    assert stores
+    for path in stores:
+        root = find_root(path, tmp_path)
         with closing(SourceFile(path, pytest.fail)) as source:
             found = sum(1 for log in source.logs(root) for _ in log.entries)
         with closing(apsw.Connection(str(path))) as db:
