@@ -119,10 +119,10 @@ class Festival:
         assert self.trees[name] == TREE
         return night(self.directory / name)
 
-    def heard(self):
-        """Return the names of the machines of which the gateway stores a heartbeat."""
-        stores = inspect_directory(self.directory / "Gateway")
-        logs = (log for log in stores.logs() if any(seen.entry.kind == Kind.HEARTBEAT for seen in stores.entries(log)))
+    def authors(self, kind, name):
+        """Return the names of the machines whose entries of a kind the machine `name` stores."""
+        stores = inspect_directory(self.directory / name)
+        logs = (log for log in stores.logs() if any(seen.entry.kind == kind for seen in stores.entries(log)))
         return {log.genesis.certificate.name for log in logs}
 
     def outdated(self):
@@ -149,7 +149,7 @@ def test_event_is_upgraded_during_a_night(tmp_path, stack, old_release, require_
     festival.registers["Till"].request(f"float {as_amount(FLOAT_MINOR)}", "drawer")
     festival.trade()
     festival.wait_until_settled(festival.sales["Main Bar"])
-    eventually(lambda: {"Main Bar", "Till"} <= festival.heard())
+    eventually(lambda: {"Main Bar", "Till"} <= festival.authors(Kind.HEARTBEAT, "Gateway"))
     for name in ("Gateway", "Forest Bar"):
         phone.visit(festival.courier_page(name))
 
@@ -165,6 +165,8 @@ def test_event_is_upgraded_during_a_night(tmp_path, stack, old_release, require_
     festival.wait_until_settled([*festival.sales["Main Bar"], festival.sales["Forest Bar"][0]])
 
     festival.upgrade("Forest Bar")
+    # The courier must not leave before the first heartbeat, which states the release.
+    eventually(lambda: "Forest Bar" in festival.authors(Kind.RELEASE, "Forest Bar"))
     festival.trade()
     festival.publish()
     close_night(festival, phone)
