@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import IO
 
 from gateway.office.buttons import with_buttons
 from gateway.office.form_data import FormData
@@ -32,7 +33,8 @@ class Page:
 class Download:
     name: str
     content_type: str
-    content: bytes | Path
+    content: bytes | Path | IO[bytes]
+    """An open file is closed once it is sent, so only a page may return one: a job's result can be fetched again."""
 
 
 class Done:

@@ -27,7 +27,7 @@ from mesh.shell.system.runtime import first_error, unix_ms
 JOBS_KEPT_MAX: Final = 100
 UPLOAD_BYTES_KEPT_MAX: Final = 64 * 1024 * 1024
 UNCHANGING_ROUTES: Final = {
-    *("/backup/full", "/sales/balances", "/traders/due", "/tickets/books", "/tickets/upload", "/tickets/columns"),
+    *("/sales/balances", "/traders/due", "/tickets/books", "/tickets/upload", "/tickets/columns"),
     *("/payouts/claims", "/payouts/contacts", "/payouts/codes/check", "/settings/guest-page"),
     *("/team/invite", "/team/cancel", "/rehearsal/start", "/rehearsal/stop", "/create/open"),
 }

@@ -23,6 +23,7 @@ from gateway.office.sharing import Sharing
 from gateway.office.sync import POLL_S, BackgroundSync
 from gateway.office.team import Team
 from mesh.errors import LocalError
+from mesh.office.backup_remains import remove_remains
 from mesh.office.hosted import REGISTER_NAME
 from mesh.office.join_server import JoinServerOptions
 from mesh.office.location import is_venue
@@ -126,6 +127,7 @@ class Office:
 
     def _open(self, venue: Path) -> None:
         self._resources.enter_context(share_directory(venue / MANAGER_DIRECTORY, "'tapmesh office'"))
+        remove_remains(venue)
         if venue != self.venue:
             self._use_directory(venue)
         self._start_thread(trio.run, self._run_until_stopped, self.sync.run)

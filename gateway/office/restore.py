@@ -1,12 +1,11 @@
-"""Restores an event from its backup into a new directory, completely or not at all.
+"""Restores an event or a stall from its backup into a new directory, completely or not at all.
 
 The result counts as a copy (:mod:`mesh.shell.identity.restore_detection`), like a backup that was unpacked by hand. Its
 office enrols nothing until it has synced, and its ledger stays off until the organiser resumes it.
 """
 
-import secrets
-import shutil
-from collections.abc import Iterator
+import os
+from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -14,27 +13,37 @@ from typing import IO, Final
 
 import apsw
 
-from gateway.office.backup import EVENT_MEMBER, LEDGER_MEMBER
+from gateway.office.backup import LEDGER_MEMBER
 from gateway.office.backup_archive import BackupTooLarge, DamagedBackup, ForeignFile, require_space, unpack_backup
+from gateway.office.backup_encryption import decrypt, is_encrypted
 from gateway.office.form_data import TEXT_BYTES_MAX, SpooledForm
+from gateway.office.recovery_key import RecoveryKey
 from mesh.core.certificate import VenueRoot
 from mesh.core.kinds import Role
-from mesh.errors import TapmeshError
+from mesh.errors import LocalError, TapmeshError
 from mesh.limits import BACKUP_BYTES_MAX
-from mesh.office.hosted import LEDGER_DIRECTORY, HostedState, read_hosted_state
-from mesh.office.location import is_venue
+from mesh.office.backup import read_backup_time_ms
+from mesh.office.backup_remains import RESTORE_SCRATCH, remove_remains, scratch_directory
+from mesh.office.hosted import LEDGER_DIRECTORY, HostedState, keeps_ledger, read_hosted_state
+from mesh.office.location import is_stall_directory, stall_of, venue_of
+from mesh.payments.formatting.labels import format_local_minute
+from mesh.payments.remedies import Caution
 from mesh.payments.service.settings import SETTINGS_FILE, read_settings_file
 from mesh.progress import track
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_KEY_FILE, open_authority
 from mesh.shell.identity.keys import LINK_KEY_FILE, LOG_TOKEN_FILE, load_identity, read_device_certificates
 from mesh.shell.identity.restore_detection import mark_as_copy
 from mesh.shell.storage.store import OWN_FILE
-from mesh.shell.system.files import explain_write_errors, make_new_directory, rename_into_place, require_absent
-from mesh.shell.system.lock import is_locked, lock_directory
+from mesh.shell.system.files import (
+    explain_write_errors,
+    make_new_directory,
+    rename_into_place,
+    replace_file,
+    require_absent,
+)
 
 RESTORE_ROUTE: Final = "/create/restore"
-SEPARATE_LEDGER_DIRECTORY: Final = "separate-ledger"
-_SCRATCH_PREFIX: Final = ".tapmesh-restore-"
+_SEPARATE_LEDGER_DIRECTORY: Final = "separate-ledger"
 
 
 @contextmanager
@@ -52,50 +61,84 @@ def receive_backup(venue: Path, content_type: str, form_bytes: int) -> Iterator[
             stack.pop_all()
 
 
-def restore_event(backup: IO[bytes], venue: Path) -> Path | None:
-    """Create `venue`, which must be absent or empty, or raise a `TapmeshError` and leave nothing.
+def restore_event(
+    backup: IO[bytes], directory: Path, ask_key: Callable[[], str], *, allows_stall: bool = False
+) -> None:
+    """Create `directory`, which must be absent or empty, or raise a `TapmeshError` and leave nothing.
 
-    Returns the directory of the backup's ledger if the office cannot run that itself.
+    `ask_key` returns the recovery key as it was typed. Backups from releases up to 0.7 need none.
     """
-    if venue.is_symlink() or not venue.is_dir() or any(venue.iterdir()):
-        require_absent(venue)
-    with _scratch_directory(venue) as unpacked, explain_write_errors(venue):
-        unpack_backup(backup, unpacked)
-        _check_devices(unpacked)
+    if directory.is_symlink() or not directory.is_dir() or any(directory.iterdir()):
+        require_absent(directory)
+    key = RecoveryKey.parse(ask_key()) if is_encrypted(backup) else None
+    remove_remains(directory)
+    with explain_write_errors(directory), scratch_directory(directory.parent, RESTORE_SCRATCH) as scratch:
+        unpacked = scratch / "unpacked"
+        keys = _unpack(backup, key, unpacked)
+        event = _find_event(keys)
         _check_databases(unpacked)
-        is_separate = _mark_copies(unpacked / EVENT_MEMBER, unpacked / LEDGER_MEMBER)
+        for path, content in keys.items():
+            replace_file(path, content, mode=0o600)
+        stall, separate = stall_of(event), event.with_name(LEDGER_MEMBER)
+        if stall and not allows_stall:
+            raise LocalError(
+                "this is the backup of a stall, which needs no office. Nothing was restored. Run 'tapmesh venue "
+                "restore FILE DIRECTORY', and open the stall as before"
+            )
+        separate_ledger = separate if separate != event and separate.exists() else None
+        _check_devices(event, [device for device in (stall, separate_ledger) if device])
+        _mark_copies(event, separate_ledger)
+        remove_remains(event)  # A directory that was packed by hand has them too.
         with suppress(OSError):
-            venue.rmdir()  # Only if it is empty.
-        rename_into_place(unpacked / EVENT_MEMBER, venue)
-    return venue / SEPARATE_LEDGER_DIRECTORY if is_separate else None
+            directory.rmdir()  # Only if it is empty.
+        rename_into_place(stall or event, directory)
 
 
-@contextmanager
-def _scratch_directory(venue: Path) -> Iterator[Path]:
-    """Yield a new directory beside `venue`. Remove any that a killed office has left, which may have the root key."""
-    for abandoned in venue.parent.glob(f"{_SCRATCH_PREFIX}*"):
-        with suppress(OSError):
-            if not is_locked(abandoned):
-                shutil.rmtree(abandoned)
-    directory = venue.with_name(_SCRATCH_PREFIX + secrets.token_hex(8))
+def describe_restore(directory: Path) -> Iterator[str]:
+    is_stall, venue = is_stall_directory(directory), venue_of(directory)
+    backup_ms = read_backup_time_ms(venue)
+    made = f" of {format_local_minute(backup_ms)}" if backup_ms else ""
+    yield f"Restored the {'stall' if is_stall else 'event'} from the backup{made}."
+    if is_stall:
+        yield Caution("Later sales are missing, and their receipt numbers will repeat. Never sell from both copies.")
+    elif (separate := venue / _SEPARATE_LEDGER_DIRECTORY).exists():
+        yield Caution(
+            f"The backup has a ledger that the office cannot run. It is now in {separate.absolute()}. Once the "
+            "original is off for good, start it from there, as you did on the old computer."
+        )
+    elif not keeps_ledger(venue):
+        yield "It has no ledger. One on a server carries on. If that is lost too, replace it under Devices."
+
+
+def _unpack(backup: IO[bytes], key: RecoveryKey | None, directory: Path) -> dict[Path, bytes]:
     make_new_directory(directory)
-    try:
-        with lock_directory(directory):
-            yield directory
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
+    if key is None:
+        return unpack_backup(backup, directory)
+    size_bytes = os.fstat(backup.fileno()).st_size
+    if size_bytes > BACKUP_BYTES_MAX:
+        raise BackupTooLarge
+    require_space(directory, size_bytes)
+    with TemporaryFile(dir=directory) as plain:
+        decrypt(backup, key, plain)
+        plain.seek(0)
+        return unpack_backup(plain, directory)
 
 
-def _check_devices(unpacked: Path) -> None:
-    event = unpacked / EVENT_MEMBER
-    if not is_venue(event):
-        raise ForeignFile("it has no root key")
+def _find_event(keys: Collection[Path]) -> Path:
+    """A directory that was packed by hand may have any name, at any depth."""
+    events = [path.parent.parent for path in keys if path.parts[-2:] == (AUTHORITY_DIRECTORY, ROOT_KEY_FILE)]
+    if len(events) != 1:
+        raise ForeignFile("it has the root keys of several events" if events else "it has no root key")
+    return events[0]
+
+
+def _check_devices(event: Path, others: Collection[Path]) -> None:
     if not (event / MANAGER_DIRECTORY / OWN_FILE).is_file():
         raise DamagedBackup("the office's own log is missing")
-    ledgers = [path for path in (event / LEDGER_DIRECTORY, unpacked / LEDGER_MEMBER) if path.exists()]
+    devices = [path for path in (event / MANAGER_DIRECTORY, event / LEDGER_DIRECTORY, *others) if path.exists()]
     try:
         root = open_authority(event / AUTHORITY_DIRECTORY).root
-        roots = [_read_root(directory) for directory in (event / MANAGER_DIRECTORY, *ledgers)]
+        roots = [_read_root(directory) for directory in devices]
     except TapmeshError as error:
         raise DamagedBackup("a key or a certificate is missing or invalid") from error
     if any(other.venue_id != root.venue_id for other in roots):
@@ -122,20 +165,18 @@ def _check_databases(unpacked: Path) -> None:
             raise DamagedBackup(f"the database {path.relative_to(unpacked).as_posix()} cannot be read")
 
 
-def _mark_copies(event: Path, separate: Path) -> bool:
-    """Move a `separate` ledger into the event, and put the guards in place. Return True if it stays separate."""
+def _mark_copies(event: Path, separate: Path | None) -> None:
+    """Move a `separate` ledger into the event, and put the guards in place."""
     hosted = event / LEDGER_DIRECTORY
     is_hosted = read_hosted_state(hosted) is not HostedState.ABSENT
-    if separate.exists() and not hosted.exists() and _can_host(separate):
+    if separate and not hosted.exists() and _can_host(separate):
         rename_into_place(separate, hosted)
         is_hosted = True
+    elif separate:
+        rename_into_place(separate, event / _SEPARATE_LEDGER_DIRECTORY)
     mark_as_copy(event / AUTHORITY_DIRECTORY / ROOT_KEY_FILE)
     if is_hosted:
         mark_as_copy(hosted / LINK_KEY_FILE)
-    if not separate.exists():
-        return False
-    rename_into_place(separate, event / SEPARATE_LEDGER_DIRECTORY)
-    return True
 
 
 def _can_host(ledger: Path) -> bool:

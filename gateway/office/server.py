@@ -308,6 +308,7 @@ def _redirect_with_cookie(address: str, cookie: str) -> Response:
 
 def _download(download: Download) -> Response:
     headers = {**HEADERS, "content-disposition": f"attachment; filename*=UTF-8''{quote(download.name, safe='')}"}
-    if isinstance(download.content, Path):
-        return Response(HTTPStatus.OK, download.content_type, b"", headers=headers, file=download.content)
-    return Response(HTTPStatus.OK, download.content_type, download.content, headers=headers)
+    if isinstance(download.content, bytes):
+        return Response(HTTPStatus.OK, download.content_type, download.content, headers=headers)
+    file = download.content.open("rb") if isinstance(download.content, Path) else download.content
+    return Response(HTTPStatus.OK, download.content_type, b"", headers=headers, file=file)

@@ -146,6 +146,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh stall open ./crepes --name 'Crêpes Marie' --prices prices.csv",
         "tapmesh stall open ./crepes",
         "tapmesh stall prices new.csv ./crepes",
+        "tapmesh venue backup /media/stick/crepes.age --venue ./crepes",
     ),
     "tickets": (
         "tapmesh tickets import orders.xlsx --product 'Wristband credit' --venue ./event",

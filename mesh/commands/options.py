@@ -10,7 +10,8 @@ from click.decorators import FC
 
 from mesh.commands.default_venue import default_venue
 from mesh.commands.output import exit_on_error
-from mesh.office.location import device_of, remember_venue
+from mesh.office.backup_remains import remove_remains
+from mesh.office.location import device_of, is_venue, remember_venue, venue_of
 from mesh.payments.service.device_directory import DeviceDirectory
 from mesh.shell.system.files import require_absent
 
@@ -27,7 +28,9 @@ def option_group(*options: Callable[[Any], Any]) -> Callable[[FC], FC]:
 def _resolve_venue(context: click.Context, parameter: click.Parameter, venue: Path | None) -> Path | None:
     if not context.resilient_parsing:
         with exit_on_error():
-            remember_venue(venue := venue or default_venue())
+            remember_venue(venue := venue_of(venue or default_venue()))
+        if is_venue(venue):
+            remove_remains(venue)
     return track_venue(context, parameter, venue)
 
 

@@ -8,13 +8,31 @@ from typing import Final
 from mesh.payments.service.settings import state_directory
 from mesh.shell.system.files import replace_advisory_file
 
+STALL_OFFICE: Final = "office"
+"""A stall's directory is its register's, and has its event directory under this name."""
 _MANAGER: Final = "manager"
+_CERTIFICATE: Final = "device.pem"
 _ROOT_KEY: Final = Path("authority", "root.key")
 """Spelled out, because most commands start without importing the office's modules."""
 
 
 def is_venue(directory: Path) -> bool:
     return os.path.isfile(directory / _ROOT_KEY)  # noqa: PTH113 - `Path.is_file` raises for another user's directory
+
+
+def is_stall_directory(directory: Path) -> bool:
+    return is_venue(directory / STALL_OFFICE) and (directory / _CERTIFICATE).exists()
+
+
+def venue_of(path: Path) -> Path:
+    """Return the event directory of a stall, and any other path as it is."""
+    return path / STALL_OFFICE if is_stall_directory(path) else path
+
+
+def stall_of(venue: Path) -> Path | None:
+    """Return the stall that this event directory belongs to, if any."""
+    venue = venue.resolve()
+    return venue.parent if venue.name == STALL_OFFICE and is_stall_directory(venue.parent) else None
 
 
 def device_of(path: Path) -> Path:

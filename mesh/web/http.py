@@ -12,8 +12,8 @@ from dataclasses import dataclass, field, replace
 from email.utils import formatdate
 from functools import partial
 from http import HTTPStatus
-from pathlib import Path
-from typing import Final
+from os import SEEK_END
+from typing import IO, Final
 from urllib.parse import parse_qsl, urlsplit
 
 import h11
@@ -73,8 +73,8 @@ class Response:
     busy_s: float = 0.0
     """The server's processing time, excluding transfer. It travels in the Server-Timing header."""
     headers: Mapping[str, str] = field(default_factory=dict)
-    file: Path | None = None
-    """A file to stream in place of `body`."""
+    file: IO[bytes] | None = None
+    """An open file to stream in place of `body`, from its start. The server closes it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,8 +286,13 @@ async def _move_to_spool(body: bytearray, spool: Spool) -> None:
 
 
 async def _send_response(client: _Client, response: Response, *, with_body: bool) -> None:
+    with response.file or nullcontext():
+        await _send_message(client, response, with_body=with_body)
+
+
+async def _send_message(client: _Client, response: Response, *, with_body: bool) -> None:
     connection = client.connection
-    size = len(response.body) if response.file is None else response.file.stat().st_size
+    size = len(response.body) if response.file is None else response.file.seek(0, SEEK_END)
     headers = [
         ("date", formatdate(usegmt=True)),
         ("content-type", response.content_type),
@@ -300,10 +305,10 @@ async def _send_response(client: _Client, response: Response, *, with_body: bool
     reason = HTTPStatus(response.status).phrase.encode("ascii")
     data = connection.send(h11.Response(status_code=response.status, headers=headers, reason=reason)) or b""
     if with_body and response.file is not None:
-        async with await trio.open_file(response.file, "rb") as file:
-            while chunk := await file.read(_FILE_CHUNK_BYTES):
-                await _send(client, data + (connection.send(h11.Data(data=chunk)) or b""))
-                data = b""
+        response.file.seek(0)
+        while chunk := await trio.to_thread.run_sync(response.file.read, _FILE_CHUNK_BYTES):
+            await _send(client, data + (connection.send(h11.Data(data=chunk)) or b""))
+            data = b""
     elif with_body:
         data += connection.send(h11.Data(data=response.body)) or b""
     await _send(client, data + (connection.send(h11.EndOfMessage()) or b""))

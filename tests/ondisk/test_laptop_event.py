@@ -14,7 +14,7 @@ import subprocess
 
 import pytest
 
-from gateway.office.backup_status import is_backed_up, overdue_reason
+from gateway.office.backup_status import confirm_sheet, is_backed_up, overdue_reason
 from mesh.core.kinds import Kind
 from reader.chips.slow_ports import read_slow_ports
 from tests.ondisk.festival import TeamFestival
@@ -22,6 +22,7 @@ from tests.ondisk.make_crew_event import open_office
 from tests.ondisk.make_laptop_event import ARCHIVED_NIGHTS, SLOW_PORT, find_laptop, has_confirmed_standing, open_laptop
 from tests.ondisk.make_relayed_event import read_bodies
 from tests.ondisk.recorded_reports import assert_same_reports, totals
+from tests.support.backups import key_end
 from tests.support.hardware.wristbands import until_gone
 from tests.support.processes.event import unpack_event
 from tests.support.processes.programs import eventually
@@ -81,8 +82,11 @@ def test_laptop_remembers_its_nfc_reader_and_a_slow_port(event, recorded):
 
 def test_backup_stays_confirmed_until_the_next_archive(event, recorded, tmp_path):
     os.utime(tmp_path / ARCHIVED_NIGHTS, ns=(recorded["archived_ns"],) * 2)
-    assert is_backed_up(tmp_path / "office")
     subprocess.run(["tar", "--extract", "--no-same-owner", "--file=backup.tar.gz"], cwd=tmp_path, check=True)
+    for venue in (tmp_path / "office", tmp_path / "event"):
+        assert "recovery key" in overdue_reason(venue)
+        confirm_sheet(venue, key_end(venue))
+    assert is_backed_up(tmp_path / "office")
     assert is_backed_up(tmp_path / "event"), "an event that is restored from the backup needs no other"
 
     event.run("night", "close", "--night=1", "--dir", tmp_path / "office/manager", "--out", tmp_path / "again.zip")

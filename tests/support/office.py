@@ -23,6 +23,7 @@ COMMAND_ONLY = (
     "board setup|cases credit-top-up|device load|doctor|fiscal status|gateway (dead-letters|resend)|"
     "guest-page run|log |office|"
     "payouts (confirm|cancel .*--not-submitted)|plan|settlement (show|summary)|status|traders verify|"
+    "venue restore FILE DIRECTORY|"
     "venue revoke --(list|help|exclude-payouts)|wristband personalise|join CODE|reader open"
 )
 """What the office cannot do. Every page that a test opens is checked for any other command."""

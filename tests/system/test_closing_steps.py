@@ -8,6 +8,7 @@ import pytest
 
 from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.service.night import open_holdings
+from tests.support.backups import confirm_sheet_in_browser
 from tests.support.browser.office import RESULT, link_to, open_office_user
 from tests.support.processes.commands import GATEWAY, TAPMESH
 from tests.support.processes.deployment import HOST, LOCAL_OPTIONS, Reader, create_office, enrol, peer_option, stop
@@ -145,14 +146,16 @@ def archive(user):
     user.confirm()
 
 
-def back_up(event, user):
+def back_up(event, user, *, is_first=False):
     user.see_step("backup", "next")
     user.take_step("backup")
     downloads = event.directory / "downloads"
-    for earlier in downloads.glob("*.tar.gz"):
+    for earlier in downloads.glob("*.tar.gz.age"):
         earlier.unlink()
     user.activate(link_to("/backup/download"))
-    eventually(lambda: any(path.stat().st_size for path in downloads.glob("*.tar.gz")))
+    eventually(lambda: any(path.stat().st_size for path in downloads.glob("*.tar.gz.age")))
+    if is_first:
+        confirm_sheet_in_browser(user)
     user.submit("/backup/confirm", stored="on")
 
 
@@ -179,7 +182,7 @@ def test_ordinary_event_is_finished_with_two_decisions(tmp_path, stack, require_
     user.sign_in(event.office.until("ready")["address"])
     settle(event, user)
     enter_totals_and_archive(event, user)
-    back_up(event, user)
+    back_up(event, user, is_first=True)
     pay_the_guests(event, user)
     assert user.see_element("#verdict").startswith("Still to do: archive night 1.")
     archive(user)

@@ -11,6 +11,7 @@ from gateway.office.restore import RESTORE_ROUTE
 from mesh.core.kinds import Role
 from mesh.office.venue import enrol_locally, read_config
 from mesh.shell.net.network import Endpoint
+from tests.support.backups import confirm_sheet
 from tests.support.office import running_office
 from tests.support.processes.deployment import HOST, Reader, ledger_report, peer_option, port_of
 from tests.support.processes.programs import eventually
@@ -41,7 +42,7 @@ def test_spare_settles_every_sale_once_from_a_backup_that_has_none(tmp_path, sta
         browser.wait_for("/", "The ledger is running. The register is running")
         zones = dict(read_config(laptop).device_zones)
         assert zones["Office ledger"] == zones["Office register"] == "south", "the first that was entered"
-        backup = browser.get("/backup/download").body
+        backup, key = browser.get("/backup/download").body, confirm_sheet(browser)
         hosted = [f"--peer={peer}" for peer in browser.office.hosting.peers()]
         till = start_register(laptop, "Till", Role.TILL, "south", stack, *hosted)
         bar = start_register(laptop, "Bar", Role.READER, "north", stack, peer_option(till.program))
@@ -51,7 +52,7 @@ def test_spare_settles_every_sale_once_from_a_backup_that_has_none(tmp_path, sta
     assert bar.tap("sale 7.00")["event"] == "green"
 
     with running_office(spare, [Endpoint(HOST, port_of(till.program))]) as browser:
-        browser.submit(browser.first_page, RESTORE_ROUTE, backup=backup)
+        browser.submit(browser.first_page, RESTORE_ROUTE, backup=backup, key=key)
         page = browser.wait_for("/", OUTAGE)
         assert "each wristband can spend up to EUR 150.00 of its balance, in at most 30 taps" in page.text
         (link,) = re.findall(r'href="([^"]+)">Limits and worst-case loss', page.html)

@@ -1,18 +1,15 @@
 """The ledger that the office runs itself: restarts, copies, and interrupted moves."""
 
-import io
 import os
 import re
 import shutil
 import signal
-import tarfile
 from unittest.mock import patch
 
 import pytest
 import trio
 
 from gateway.office import ledger_move
-from gateway.office.pages.exports import export_backup
 from gateway.office.pages.this_computer import host_ledger
 from gateway.settlement.accounting.authorisation import CheckRow
 from gateway.settlement.file_store import FileStore
@@ -35,6 +32,7 @@ from mesh.shell.identity.keys import CERTIFICATE_FILE
 from mesh.shell.join.stream import ConnectionLost
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.lock import is_locked, read_lock_owner
+from tests.support.backups import make_backup, recovery_key, unpack
 from tests.support.devices.joining import make_event
 from tests.support.office import running_office
 from tests.support.processes.commands import GATEWAY, NODE
@@ -73,11 +71,8 @@ def resume(browser):
     return browser.submit(browser.get("/devices"), "/computer/resume", original_is_off="on")
 
 
-def restore(backup, directory):
-    with tarfile.open(fileobj=io.BytesIO(backup)) as archive:
-        archive.extraction_filter = lambda member, path: member
-        archive.extractall(directory)
-    return directory / "event"
+def restore(venue, directory):
+    return unpack(make_backup(venue, venue / "ledger"), recovery_key(venue), directory)
 
 
 async def request_approval(till):
@@ -104,7 +99,7 @@ def test_failed_ledger_restarts_and_its_copies_wait_to_be_resumed(venue, tmp_pat
         os.kill(int(read_lock_owner(venue / "ledger")), signal.SIGKILL)
         assert "unreachable" not in original.wait_for("/", "The ledger has stopped").text
         original.wait_for("/", "The ledger is running")
-        restored = restore(original.get("/backup/download").body, tmp_path / "restored")
+        restored = restore(venue, tmp_path / "restored")
         assert (restored / "ledger/settlement.db").exists()
         with running_office(restored, original.office.hosting.peers()) as browser:
             assert "Office ledger is still running elsewhere" in resume(browser).text
@@ -117,8 +112,7 @@ def test_failed_ledger_restarts_and_its_copies_wait_to_be_resumed(venue, tmp_pat
 
 
 def test_resuming_without_any_device_warns_of_the_loss(venue, tmp_path):
-    backup = export_backup(venue, venue / "ledger").read_bytes()
-    with running_office(restore(backup, tmp_path / "restored")) as browser:
+    with running_office(restore(venue, tmp_path / "restored")) as browser:
         preview = resume(browser)
         assert re.search(r"after the backup of .*\d:\d\d.* is lost.* already spent or paid out", preview.text)
         assert browser.office.hosting.ledger.state is HostedState.COPIED
@@ -180,7 +174,7 @@ def test_move_resumes_after_each_step_and_keeps_open_approvals(venue, tmp_path, 
             NODE, "run", "--dir", till.directory, *LOCAL_OPTIONS, f"--peer={browser.office.hosting.peers()[0]}"
         ):
             eventually(lambda: open_approvals(venue) == [approval])
-        restored = restore(browser.get("/backup/download").body, tmp_path / "restored")
+        restored = restore(venue, tmp_path / "restored")
         code = add_server(browser)
         assert browser.office.hosting.ledger.state is HostedState.ENABLED
         steps = {"back_up": FileStore, "revoke": ledger_move, "enrol": join_server, "send_ledger": join_server}

@@ -12,6 +12,7 @@ from mesh.payments.formats.wristband_id import card_id
 from mesh.payments.views.wristbands.number import wristband_number
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
+from tests.support.backups import back_up_in_office, read_key_from_sheet
 from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.radio import Memory
 from tests.support.hardware.serial_board import IN_LIST_PASSIVE_TARGET, PtyBoard
@@ -72,9 +73,9 @@ class Till:
 
 
 def back_up(browser, stick):
-    backup = browser.get("/backup/download")
-    stick.write_bytes(backup.body)
-    return browser.submit(browser.get("/backup"), "/backup/confirm", stored="on")
+    backup, page = back_up_in_office(browser)
+    stick.write_bytes(backup)
+    return page
 
 
 def close_night(browser, number, stick):
@@ -124,7 +125,7 @@ def resume_and_pay(browser, claims):
 
 @pytest.mark.full
 def test_event_restored_from_the_last_backup_pays_every_guest(tmp_path, stack, monkeypatch):
-    laptop, spare, stick = tmp_path / "laptop", tmp_path / "spare", tmp_path / "backup.tar.gz"
+    laptop, spare, stick = tmp_path / "laptop", tmp_path / "spare", tmp_path / "backup.age"
     laptop.mkdir()
     pn532 = PtyBoard(tmp_path / "pn532")
     pn532.plug_in()
@@ -133,13 +134,14 @@ def test_event_restored_from_the_last_backup_pays_every_guest(tmp_path, stack, m
     till = Till(pn532)
     with running_office(laptop / "event") as browser:
         run_two_nights(browser, till, stick)
+        key = read_key_from_sheet(browser)
         numbers = {guest: till.read_number(guest, browser.office.config) for guest in ACCOUNTS}
     rows = [f"{numbers[guest]},{guest} Guest,{iban}" for guest, iban in ACCOUNTS.items()]
     shutil.rmtree(laptop)
 
     spare.mkdir()
     with running_office(spare / "event") as browser:
-        browser.submit(browser.first_page, "/create/restore", backup=stick.read_bytes())
+        browser.submit(browser.first_page, "/create/restore", backup=stick.read_bytes(), key=key)
         resume_and_pay(browser, "\n".join(["wristband,name,iban", *rows]))
         assert "a payout run was exported" in browser.get("/").text
         assert "Back up the event Done" in back_up(browser, stick).text

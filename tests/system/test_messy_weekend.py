@@ -2,7 +2,6 @@
 
 import json
 import shutil
-import subprocess
 from collections import Counter
 from functools import partial
 
@@ -14,6 +13,7 @@ from mesh.office.tickets.orders import ShopOrders
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.wristbands.number import find_wristband
 from tests.support import ticket_shop
+from tests.support.backups import key_end, recovery_key
 from tests.support.couriers.site import Phone, Place
 from tests.support.night.commands import night
 from tests.support.office import running_office
@@ -336,8 +336,8 @@ def replace_laptop(event, backup):
     event.laptop.kill()
     home = event.directory / "new laptop"
     home.mkdir()
-    subprocess.run(["tar", "-xzf", backup], cwd=home, check=True)
-    event.office, event.gate, event.ledger = home / "event", home / "ledger", home / "ledger"
+    run_ok(TAPMESH, "venue", "restore", backup, home / "event", "--key", recovery_key(event.office))
+    event.office, event.gate, event.ledger = home / "event", home / "event/ledger", home / "event/ledger"
     event.start_laptop()
     eventually(lambda: is_settled_anew(event))
     event.at_office("venue", "publish")
@@ -345,13 +345,14 @@ def replace_laptop(event, backup):
 
 @pytest.mark.full
 def test_books_close_after_a_messy_weekend(tmp_path, stack):
-    event, backup = Weekend(tmp_path, stack), tmp_path / "backup.tar.gz"
+    event, backup = Weekend(tmp_path, stack), tmp_path / "backup.age"
     first_night(event)
     second_night(event)
     lost = SPENT_DUPLICATE - event.guests.pop("thief")
     check_figures(event, event.guests)
 
     event.claim("ann", "bob")
+    run_ok(TAPMESH, "venue", "recovery-key", "--venue", event.office, "--confirm", key_end(event.office))
     run_ok(TAPMESH, "venue", "backup", backup, "--venue", event.office, "--ledger-dir", event.ledger)
     first = event.sign_run()
     assert event.export(first).returncode == 0

@@ -6,6 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.support.backups import confirm_sheet_in_browser
 from tests.support.browser.office import CHECKLIST, NIGHT_IS_COMPLETE, link_to, open_office_user
 from tests.support.night.commands import night
 from tests.support.office import read_join_slip
@@ -66,7 +67,8 @@ def create(event):
     event.look("checklist")
     user.take_step("backup")
     event.look("backup")
-    event.download(link_to("/backup/download"), "*.tar.gz")
+    confirm_sheet_in_browser(user)
+    event.download(link_to("/backup/download"), "*.tar.gz.age")
     user.submit("/backup/confirm", stored="on")
     event.publish_prices("6.50")
 

@@ -41,7 +41,7 @@ FIRST_NIGHT = [
     *read_blocks("administration/monitoring.md", "Monitor devices"),
 ]
 RESTORE = read_blocks(
-    "guide/lost-devices.md", "Restore only the office by command", "Back up and restore the ledger by command"
+    "guide/lost-devices.md", "Restore the office by command", "Back up and restore the ledger by command"
 )
 REPLACE = read_blocks("guide/lost-devices.md", "Replace a register by command")
 AFTERWARDS = [

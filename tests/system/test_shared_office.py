@@ -1,6 +1,7 @@
 """The shared office in Chromium: a team on another machine, and its pages and the guest's at the size of a phone."""
 
 import re
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
@@ -73,13 +74,13 @@ def test_help_desk_answers_while_a_manager_changes_a_price_and_the_laptop_backs_
         manager.do("document.getElementById('preview-prices').click()")
         manager.sees_element(f"{form_for('/confirm')} button")
 
-        form = laptop.get("/backup").fields("/backup/full") | {"no_ledger": "on"}
-        backup = laptop.http.post("/backup/full", data=form, headers={"origin": laptop.origin}, follow_redirects=False)
-        manager.submit("/confirm")
-        desk.submit("/wristbands", number=event.printed_code)
-        desk.sees("2 × Beer 0.4")
-        manager.sees_element('[aria-label="Price (EUR), Beer 0.4"][value="4.80"]')
-        assert "Backed up the office" in laptop.get(backup.headers["location"]).text
+        with ThreadPoolExecutor(1) as pool:
+            backup = pool.submit(laptop.get, "/backup/download?no_ledger=on")
+            manager.submit("/confirm")
+            desk.submit("/wristbands", number=event.printed_code)
+            desk.sees("2 × Beer 0.4")
+            manager.sees_element('[aria-label="Price (EUR), Beer 0.4"][value="4.80"]')
+        assert backup.result().body.startswith(b"age-encryption.org/v1")
 
         program.process.terminate()
         assert program.wait() == 0

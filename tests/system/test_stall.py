@@ -2,7 +2,7 @@
 
 A block's info string gives its type: `sh` runs to completion, `sh running` is the register, `typed` is its input,
 `stop` is Ctrl-C, and `sh elsewhere` runs on another machine. The test supplies a free port and a directory for
-/media/stick.
+/media/stick, and types the recovery key.
 """
 
 import csv
@@ -20,6 +20,8 @@ from urllib.request import urlopen
 
 import pytest
 
+from gateway.office.recovery_key import PART_CHARS
+from tests.support.backups import KEY_PATTERN
 from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 from tests.support.processes.commands import READER, STALL
@@ -118,8 +120,10 @@ class StallMachine:
             self.register.close()
 
     def _run(self, script: str, where: Path) -> None:
+        key = "".join(KEY_PATTERN.findall("".join(self.printed))[:1])
         done = subprocess.run(
-            ["bash", "-euo", "pipefail", "-c", script],
+            ["bash", "-euo", "pipefail", "-c", script.replace("--confirm END", f"--confirm {key[-PART_CHARS:]}")],
+            input=key,
             check=False,
             capture_output=True,
             text=True,
@@ -147,6 +151,7 @@ def test_a_stall_sells_as_the_page_says(machine: StallMachine) -> None:
     assert "change EUR 9.00" in printed
     assert re.search(r"DIFFERENCE +0\.00", printed)
     assert "Crêpe sugar: EUR 3.80, was EUR 3.50" in printed and "removed: Cider 25 cl" in printed
+    assert "Restored the stall" in printed and "Cider 25 cl" in printed.partition("Restored the stall")[2]
     with (machine.directory / "here" / "takings.csv").open(encoding="utf-8-sig", newline="") as file:
         rows = list(csv.DictReader(file))
     assert {(row["product"], row["number"], row["amount"], row["VAT"], row["paid by"]) for row in rows} == {

@@ -14,6 +14,7 @@ import trio
 import yaml
 
 from mesh.node import Authority, open_node
+from tests.support.backups import KEY_PATTERN, back_up_in_office, read_key_from_sheet, unpack
 from tests.support.deadline import DEADLINE_S
 from tests.support.demo import check_case
 from tests.support.library import HOST
@@ -147,9 +148,10 @@ def test_playable_festival_sells_settles_serves_its_office_and_stops_on_ctrl_c(t
             office.post("/sign-in", data={"token": token})
             for path in OFFICE_PAGES.split():
                 assert 'href="/devices"' in office.get(path).raise_for_status().text, path
-        tapmesh(
-            "venue", "backup", "backup.tar.gz", rf"--venue={site}\office", rf"--ledger-dir={site}\ledger", cwd=tmp_path
-        )
+        venue = rf"--venue={site}\office"
+        key = KEY_PATTERN.search(tapmesh("venue", "recovery-key", venue, cwd=tmp_path))[0]
+        tapmesh("venue", "recovery-key", venue, "--confirm", key, cwd=tmp_path)
+        tapmesh("venue", "backup", "backup.age", venue, rf"--ledger-dir={site}\ledger", cwd=tmp_path)
 
         demo.send_signal(signal.SIGINT)
         assert (demo.communicate()[1], demo.returncode) == ("", 0)
@@ -162,8 +164,8 @@ def test_office_forms_set_up_an_event_whose_backup_restores_on_linux(tmp_path):
         address = (office.stdout.readline() or pytest.fail(office.stderr.read())).split()[-1]
         with closing(OfficeBrowser(address)) as browser:
             browser.submit(browser.get("/"), "/create", name="Żurek", keep_ledger=None, be_register=None)
-            (tmp_path / "backup.tar.gz").write_bytes(browser.get("/backup/download").body)
-            browser.submit(browser.get("/backup"), "/backup/confirm", stored="on")
+            (tmp_path / "backup.age").write_bytes(back_up_in_office(browser)[0])
+            key = read_key_from_sheet(browser)
             page = browser.get("/lists")
             browser.confirm(browser.submit(page, "/lists/prices", list="product;price\r\nBière;4,50\r\n".encode()))
             assert '"Bière","4.50"' in browser.get("/lists/prices.csv").body.decode()
@@ -171,7 +173,7 @@ def test_office_forms_set_up_an_event_whose_backup_restores_on_linux(tmp_path):
             port, code = re.search(r"ADDRESS:(\d+) .* board setup (\S+)", slip).groups()
             assert "Joined: 'Gate'" in tapmesh("join", code, "--dir=gate", f"--at=127.0.0.1:{port}", cwd=site)
 
-    subprocess.run(["tar", "-xzf", "backup.tar.gz"], cwd=tmp_path, check=True)
+    unpack((tmp_path / "backup.age").read_bytes(), key, tmp_path)
     for command in (["moved"], ["enrol", "Bar", "--role=reader", "--device=bar"]):
         subprocess.run([sys.executable, "-m", "mesh", "venue", *command, "--venue=event"], cwd=tmp_path, check=True)
 

@@ -10,7 +10,7 @@ import trio
 
 from gateway.office.commands.approvals import approvals_command, release_command
 from gateway.office.commands.backends import remove_backend_command, retry_backend_command
-from gateway.office.commands.backup import backup_command
+from gateway.office.commands.backup import backup_command, recovery_key_command, restore_command
 from gateway.office.commands.bars import bars
 from gateway.office.commands.enrolment import codes, enrol_from_list, root, welcome
 from gateway.office.commands.keys import keys
@@ -64,6 +64,8 @@ venue.add_command(keys)
 venue.add_command(publish)
 venue.add_command(moved)
 venue.add_command(backup_command)
+venue.add_command(recovery_key_command)
+venue.add_command(restore_command)
 venue.add_command(vouchers)
 venue.add_command(approvals_command)
 venue.add_command(retry_backend_command)
@@ -88,8 +90,8 @@ def init(
 ) -> None:
     """Create an event in the new directory DIRECTORY.
 
-    Generates the venue's root key, the first manager device and the venue configuration. Back up DIRECTORY/authority
-    and keep it secret: you need it to enrol and revoke devices, and anyone who has a copy can do the same.
+    Generates the venue's root key, the first manager device and the venue configuration. Keep DIRECTORY secret, and run
+    'tapmesh venue backup': you need the root key to enrol and revoke devices, and anyone who has it can do the same.
     """
     root = trio.run(partial(create_event, directory, name, currency, zones, typed, manager=manager, is_test=is_test))
     config = read_config(directory)

@@ -6,6 +6,7 @@ from gateway.office.handlers import Routes
 from gateway.office.pages import (
     adjustments,
     backends,
+    backup,
     blocks,
     cases,
     claims,
@@ -35,6 +36,7 @@ MODULES: Final = (
     setup,
     overview,
     backends,
+    backup,
     sales,
     cases,
     blocks,

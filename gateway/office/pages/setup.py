@@ -1,4 +1,4 @@
-"""Creating the event, restoring it or opening the last one, and its backup."""
+"""Creating the event, restoring it or opening the last one."""
 
 from contextlib import suppress
 from functools import partial
@@ -8,20 +8,14 @@ from typing import Final
 import trio
 
 from gateway.office import backup_status
-from gateway.office.backup import find_default_ledger, require_no_move
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
-from gateway.office.pages.exports import export_backup
 from gateway.office.pages.this_computer import host_ledger, host_register
-from gateway.office.restore import RESTORE_ROUTE, restore_event
+from gateway.office.restore import RESTORE_ROUTE, describe_restore, restore_event
 from mesh.errors import LocalError, TapmeshError
-from mesh.office.backup import read_backup_time_ms
-from mesh.office.hosted import keeps_ledger
 from mesh.office.location import is_venue, last_venue, remember_venue
 from mesh.office.settings import create_event
 from mesh.office.state import load_office
 from mesh.payments.formats.currencies import known_currency
-from mesh.payments.formatting.labels import format_local_minute
-from mesh.payments.remedies import Caution
 from mesh.payments.views.config.settings import PER_TAP_CAP
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_FILE
 from mesh.shell.system.browser import find_page
@@ -77,20 +71,10 @@ def open_last(form: Submission) -> Done:
 def restore(form: Submission) -> Done:
     if form.data.large_file is None:
         raise LocalError("choose the backup file first")
-    separate_ledger = restore_event(form.data.large_file, form.venue)
+    restore_event(form.data.large_file, form.venue, partial(form.text, "key"))
     remember_venue(form.venue)
+    lines = list(describe_restore(form.venue))
     form.office.open_if_created()
-    backup_ms = read_backup_time_ms(form.venue)
-    lines = [f"Restored the event from the backup{f' of {format_local_minute(backup_ms)}' if backup_ms else ''}."]
-    if separate_ledger is not None:
-        lines.append(
-            Caution(
-                f"The backup has a ledger that the office cannot run. It is now in {separate_ledger.absolute()}. Once "
-                "the original is off for good, start it from there, as you did on the old computer."
-            )
-        )
-    elif not keeps_ledger(form.venue):
-        lines.append("It has no ledger. One on a server carries on. If that is lost too, replace it under Devices.")
     return Done(*lines, to="/")
 
 
@@ -117,33 +101,6 @@ def _default_cap(currency: str) -> str:
     if currency not in _DEFAULT_CAPS:
         raise LocalError(f"enter the maximum amount per tap, which has no default in {currency}. Nothing was created")
     return str(_DEFAULT_CAPS[currency])
-
-
-@routes.page("/backup")
-def backup_page(visit: Visit) -> Page:
-    return Page(
-        "backup.html",
-        overdue=backup_status.overdue_reason(visit.venue),
-        is_backed_up=backup_status.is_backed_up(visit.venue),
-        has_ledger=find_default_ledger(visit.venue) is not None,
-        is_ledger_hosted=keeps_ledger(visit.venue),
-    )
-
-
-@routes.page("/backup/download")
-def download_backup(visit: Visit) -> Download:
-    require_no_move(visit.venue)
-    path = export_backup(visit.venue, find_default_ledger(visit.venue))
-    return Download(path.name, "application/gzip", path)
-
-
-@routes.action("/backup/confirm", "Saving")
-def confirm_backup(form: Submission) -> Done:
-    versions = backup_status.require_download(form.venue)
-    if not form.flag("stored"):
-        raise LocalError("copy the backup to another disk, then tick the box")
-    backup_status.record_backup(form.venue, versions)
-    return Done("The event is backed up on another disk.", to="/closing" if versions else "/")
 
 
 @routes.page("/venue.pem")

@@ -39,6 +39,8 @@ def erased_lines(erasure: Erasure) -> Iterator[str]:
     yield f"{summary}, including unpaid ones." if erasure.unpaid else f"{summary}."
     yield from _unpaid_lines(erasure)
     yield _COPIES
+    for path in erasure.backups:
+        yield Caution(f"The backup {path} may still have them. Delete it once you have a new one on another disk.")
 
 
 def _describe_claims(erasure: Erasure) -> str:

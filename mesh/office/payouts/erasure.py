@@ -7,9 +7,11 @@ longer asks to pay it, and the balance can expire. So an erasure always names th
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Final
 
+from mesh.office.backup_remains import remove_remains
 from mesh.office.manager import manager_holdings
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.guest_page import GuestPageError, page_errors
@@ -23,6 +25,8 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
+
+_BACKUP_NAMES: Final = ("*.age", "*.tar", "*.tar.gz", "*.tgz")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +52,8 @@ class Erasure:
     last_export_ms: int | None
     """When the newest transfer for the claims to erase was exported."""
     has_page: bool
+    backups: Sequence[Path] = ()
+    """Those that somebody has put into the event's directory. They may be the only ones, so they stay."""
 
 
 @page_errors("Nothing was erased at the office")
@@ -58,13 +64,22 @@ def erase_claims(
     with open_claims(venue, page, use_page=use_page) as claims, manager_holdings(venue) as holdings:
         unreadable = claims.fetch().unreadable
         erasure = _plan_erasure(holdings, claims.store.load(), unreadable, request, has_page=claims.page is not None)
+        erasure = replace(erasure, backups=sorted(path for name in _BACKUP_NAMES for path in venue.rglob(name)))
         if review(erasure):
             if claims.page is not None:
                 claims.page.erase_claims(erasure.claims)  # First, or the next fetch would bring them back.
             claims.store.erase(erasure.claims)
+            _remove_hidden_copies(venue)
             with suppress(GuestPageError):  # The next fetch updates it.
                 claims.update_page(holdings)
     return erasure
+
+
+def _remove_hidden_copies(venue: Path) -> None:
+    """Remove what a killed backup or export has left."""
+    remove_remains(venue)
+    for path in venue.rglob(".payouts-*.partial"):
+        path.unlink(missing_ok=True)
 
 
 def _plan_erasure(

@@ -68,6 +68,11 @@ def create_file(path: Path, *, private: bool = False) -> Iterator[BinaryIO]:
         sync_directory(path.parent)
 
 
+def find_partial_files(directory: Path) -> list[Path]:
+    """Return the files that :func:`create_file` is writing, or was writing when its process was killed."""
+    return list(directory.glob(f".*.{'[0-9a-f]' * 16}.partial"))
+
+
 @contextmanager
 def explain_write_errors(path: Path) -> Iterator[None]:
     """Turn an `OSError` from writing `path` into a `LocalError` or `StorageError`."""

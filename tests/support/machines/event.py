@@ -8,6 +8,7 @@ from collections import Counter
 
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
+from tests.support.backups import back_up_in_office
 from tests.support.hardware.radio import Memory
 from tests.support.machines.nspawn import wait_until
 from tests.support.machines.quick_start import DEVICES
@@ -31,8 +32,7 @@ class Event:
         """Fill in the office's forms, and return the join codes by device name."""
         office = self.office
         office.submit(office.get("/"), "/create", name=self.name, keep_ledger=keep_ledger, be_register=be_register)
-        assert office.get("/backup/download").status == 200
-        office.submit(office.get("/backup"), "/backup/confirm", stored="on")
+        back_up_in_office(office)
         lists = office.get("/lists")
         rows = "".join(f"{product},{money(price)}\n" for product, price in PRICES.items())
         office.confirm(office.submit(lists, "/lists/prices", list=f"product,price\n{rows}".encode()))

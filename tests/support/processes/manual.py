@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from gateway.office.recovery_key import PART_CHARS
+from tests.support.backups import KEY_PATTERN
 from tests.support.deadline import DEADLINE_S
 from tests.support.manual_figures import read_section
 from tests.support.paths import TREE
@@ -180,11 +182,17 @@ class Machines:
             "TAPMESH_DEVICE": f"udp:127.0.0.1:{NFC_PORT}",
         }
 
+    @property
+    def recovery_key(self) -> str:
+        """The key on the sheet, once a command has printed it."""
+        return "".join(KEY_PATTERN.findall("".join(self.printed))[:1])
+
     def substitute(self, machine: str, text: str) -> str:
-        """Substitute this run's directories and join code."""
+        """Substitute this run's directories, join code and recovery key."""
         home = self.directory / machine
         paths = {"/var/lib/tapmesh": home / "var", "/media/stick": self.directory / "stick"}
         text = re.sub("|".join(paths), lambda path: str(paths[path[0]]), text.replace("sudo -u tapmesh ", ""))
+        text = text.replace("--confirm END", f"--confirm {self.recovery_key[-PART_CHARS:]}")
         return text.replace("tapmesh join CODE", f"tapmesh join {self.codes.get(NAMES.get(machine, ''), 'CODE')}")
 
     def execute(self, block: Block) -> None:
@@ -213,6 +221,7 @@ class Machines:
         done = subprocess.run(
             self.command(machine, script),
             check=False,
+            input=self.recovery_key if "venue restore" in script else None,
             capture_output=True,
             text=True,
             timeout=DEADLINE_S,

@@ -1,20 +1,15 @@
-"""The full backup, taken while the ledger is open, and unpacked with tar."""
+"""The full backup, taken while the ledger is open, and unpacked by hand."""
 
 import errno
-import io
 import os
 import shutil
-import subprocess
-import tarfile
 from contextlib import closing
-from pathlib import Path
 
 import apsw
 
 from gateway.office.backup_status import is_backed_up
-from gateway.office.pages.exports import export_backup, export_directory
 from gateway.settlement.sqlite_store import SqliteLedger
-from mesh.office import backup
+from tests.support.backups import confirm_sheet, key_end, make_backup, open_archive, recovery_key, unpack
 from tests.support.guest_page import IBAN, GuestEvent, create_office
 from tests.support.night.closing import tapmesh
 from tests.support.office import running_office
@@ -27,7 +22,7 @@ OVERDUE = "No backup has been confirmed since a night was archived."
 
 
 def test_backup_restores_the_sales_the_claims_and_the_ledger(tmp_path):
-    file, new = tmp_path / "all.tar.gz", tmp_path / "new"
+    file, new = tmp_path / "all.age", tmp_path / "new"
     with GuestEvent(tmp_path, create_office(tmp_path / "event")) as event:
         desk, command = Desk(event), ("venue", "backup", file, "--venue", event.office)
         desk.receive_logs()
@@ -38,17 +33,16 @@ def test_backup_restores_the_sales_the_claims_and_the_ledger(tmp_path):
         assert "several ledgers" in unwrap(tapmesh(*command, code=2))
         shutil.rmtree(new)
         with running_office(event.office) as browser:
-            for _ in range(2):
-                page = browser.submit(browser.get("/backup"), "/backup/full")
-                assert "Download full-backup-" in page.text
+            key = confirm_sheet(browser)
+            assert "No readable ledger" in browser.get(f"/backup/download?ledger_dir={tmp_path}").text
+            with open_archive(browser.get(f"/backup/download?ledger_dir={tmp_path}/ledger").body, key) as archive:
+                assert "ledger/settlement.db" in archive.getnames()
             tapmesh(*command)
         assert "already exists" in unwrap(tapmesh(*command, code=2))
         claims, epoch = desk.claims(), event.ledger.epoch
 
-    new.mkdir()
-    subprocess.run(["tar", "-xzf", file], cwd=new, check=True)
-    assert file.stat().st_mode & 0o077 == 0 and not list(new.rglob("*.tar.gz"))
-    desk.venue = new / "event"
+    desk.venue = unpack(file.read_bytes(), key, new)
+    assert file.stat().st_mode & 0o077 == 0 and not list(new.rglob("full-backup*"))
     assert desk.claims() == claims
     assert "37.00" in tapmesh("cases", "history", desk.number, "--venue", desk.venue)
     with closing(SqliteLedger(new / "ledger/settlement.db", event.venue.root)) as ledger:
@@ -56,16 +50,16 @@ def test_backup_restores_the_sales_the_claims_and_the_ledger(tmp_path):
 
 
 def test_backup_restores_a_postgresql_ledger(tmp_path, database_address):
-    file, new, device = tmp_path / "all.tar.gz", tmp_path / "new", tmp_path / "laptop"
+    file, new, device = tmp_path / "all.age", tmp_path / "new", tmp_path / "laptop"
     with GuestEvent(tmp_path, create_office(tmp_path / "event"), PostgresLedgers(database_address)) as event:
         tapmesh("venue", "enrol", "Laptop", "--role=settlement", "--venue", event.office, "--device", device)
         shutil.copytree(tmp_path / "ledger", device, dirs_exist_ok=True)
+        tapmesh("venue", "recovery-key", "--venue", event.office, "--confirm", key_end(event.office))
         tapmesh("venue", "backup", file, "--venue", event.office, "--ledger-dir", device)
         event.band.sell(event.bar, 500)
         event.upload()
 
-    new.mkdir()
-    subprocess.run(["tar", "-xzf", file], cwd=new, check=True)
+    unpack(file.read_bytes(), recovery_key(event.office), new)
     snapshot = (new / "ledger/settlement.db").rename(new / "settlement.db")
     assert "32.00" in tapmesh("settlement", "summary", "--dir", new / "ledger")
     tapmesh("settlement", "migrate", "--from", snapshot, "--replace", "--dir", new / "ledger")
@@ -83,6 +77,7 @@ def confirm(browser):
 
 def test_archive_makes_the_backup_next_until_a_later_one_is_downloaded_and_confirmed(tmp_path):
     with TeamEvent(tmp_path) as event, running_office(event.office) as browser:
+        key = confirm_sheet(browser)
         assert "Back up the event Not yet" in browser.get("/closing").text
         browser.get("/backup/download")
         page = archive(browser)
@@ -100,18 +95,18 @@ def test_archive_makes_the_backup_next_until_a_later_one_is_downloaded_and_confi
         archive(browser)
         os.utime(event.office / "manager/archived-nights.json", (0.5, 0.5))  # The clock was set back.
         assert OVERDUE in browser.get("/").text
-        tapmesh("venue", "backup", tmp_path / "stick.tar.gz", "--venue", event.office, "--no-ledger")
+        tapmesh("venue", "backup", tmp_path / "stick.age", "--venue", event.office, "--no-ledger")
         assert OVERDUE not in browser.get("/").text
-    with tarfile.open(fileobj=io.BytesIO(download.body)) as file:
+    with open_archive(download.body, key) as file:
         assert "event/manager/replica.db" in file.getnames()
-    subprocess.run(["tar", "-xzf", "stick.tar.gz", "--one-top-level"], cwd=tmp_path, check=True)
+    unpack((tmp_path / "stick.age").read_bytes(), key, tmp_path / "stick")
     assert is_backed_up(tmp_path / "stick/event"), "a restored event asks for the backup that it came from"
 
 
 def test_full_disk_is_named_and_leaves_no_backup(tmp_path, monkeypatch):
     create_office(venue := tmp_path / "event")
     (stick := tmp_path / "stick").mkdir()
-    command = ("venue", "backup", stick / "all.tar.gz", "--venue", venue, "--no-ledger")
+    command = ("venue", "backup", stick / "all.age", "--venue", venue, "--no-ledger")
 
     class OnePage(apsw.Connection):
         def __init__(self, name, **options):
@@ -141,23 +136,8 @@ def test_first_backup_from_windows_has_modes_that_linux_accepts(tmp_path, monkey
     create_office(venue := tmp_path / "event")
     for key in venue.rglob("*.key"):
         key.chmod(0o666)
-    monkeypatch.setattr(backup, "user_id", lambda: None)
+    monkeypatch.setattr("gateway.office.backup.user_id", lambda: None)
     monkeypatch.setattr("mesh.shell.system.files.user_id", lambda: None)
-    with tarfile.open(export_backup(venue, None)) as archive:
+    with open_archive(make_backup(venue), recovery_key(venue)) as archive:
         assert archive.getmember("event/authority/root.key").mode == 0o600
         assert [member.name for member in archive if member.mode & 0o077] == []
-
-
-def test_previous_backup_that_windows_cannot_delete_does_not_prevent_the_next(tmp_path, monkeypatch):
-    create_office(venue := tmp_path / "event")
-    (previous := export_directory(venue, "full-backup") / "full-backup-old.tar.gz").touch()
-    unlink = Path.unlink
-
-    def unlink_unless_open(path, **options):
-        if path == previous:
-            raise PermissionError
-        unlink(path, **options)
-
-    monkeypatch.setattr(Path, "unlink", unlink_unless_open)
-    with running_office(venue) as browser:
-        assert "Download full-backup-2" in browser.submit(browser.get("/backup"), "/backup/full", no_ledger="on").text

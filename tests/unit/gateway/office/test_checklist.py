@@ -3,6 +3,7 @@
 import pytest
 
 from gateway.office.backup_status import BACKUP_PENDING_FILE
+from tests.support.backups import back_up_in_office
 from tests.support.guest_page import create_office
 from tests.support.office import running_office
 from tests.support.team_event import TeamEvent
@@ -27,8 +28,7 @@ def test_new_event_has_no_alarm_and_ticks_its_steps(tmp_path):
 
         browser.confirm(browser.submit(browser.get("/lists"), "/lists/staff", list=b"name,pin\nAda,4821\n"))
         browser.submit(browser.get("/devices"), "/devices/add", name="Bar A", kind="bar")
-        browser.get("/backup/download")
-        browser.submit(browser.get("/backup"), "/backup/confirm", stored="on")
+        back_up_in_office(browser)
         page = browser.get("/")
         assert "Staff Done 1 cashier" in page.text
         assert "Bars and devices Check Waiting to join: Bar A." in page.text
@@ -74,8 +74,7 @@ def test_after_the_first_sale_the_checklist_folds_and_the_missing_backup_needs_a
         assert UNFOLDED not in page.html
         assert page.text.index("Zones") < page.text.index("Get ready")
         assert "This event has no backup yet" in page.html.partition('id="more-warnings"')[0]
-        browser.get("/backup/download")
-        browser.submit(browser.get("/backup"), "/backup/confirm", stored="on")
+        back_up_in_office(browser)
         assert "no backup" not in browser.get("/").text
 
 

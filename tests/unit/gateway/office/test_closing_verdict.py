@@ -6,6 +6,7 @@ import re
 import pytest
 
 from mesh.payments.service.night_archive import ARCHIVED_FILE
+from tests.support.backups import key_end
 from tests.support.night.closing import tapmesh
 from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
@@ -42,8 +43,9 @@ def archive(event):
 
 
 def back_up(event):
-    copies = len(list(event.directory.glob("*.tar.gz")))
-    tapmesh("venue", "backup", f"{copies}.tar.gz", "--venue", event.home, "--no-ledger")
+    copies = len(list(event.directory.glob("*.age")))
+    tapmesh("venue", "recovery-key", "--venue", event.home, "--confirm", key_end(event.home))
+    tapmesh("venue", "backup", f"{copies}.age", "--venue", event.home, "--no-ledger")
 
 
 def document_in(printed):

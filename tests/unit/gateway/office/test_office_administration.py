@@ -1,10 +1,8 @@
 """Creating an event, and its lists, devices and settings. Commands check what the pages did."""
 
-import io
 import json
 import re
 import socket
-import tarfile
 
 import pytest
 import trio
@@ -13,6 +11,7 @@ from click.testing import CliRunner
 from mesh.cli import main
 from mesh.office.settings import new_event_fields
 from mesh.office.venue import create_venue
+from tests.support.backups import confirm_sheet, unpack
 from tests.support.office import running_office
 
 
@@ -48,13 +47,11 @@ def test_new_event_asks_for_a_backup_that_restores(tmp_path):
     with running_office(venue) as browser:
         page = browser.get("/backup")
         assert "Download the backup first" in browser.submit(page, "/backup/confirm", stored="on").text
-        backup = browser.get("/backup/download").body
+        backup, key = browser.get("/backup/download").body, confirm_sheet(browser)
         assert "Backup To do" in browser.get("/").text
         assert "Backup Done" in browser.submit(browser.get("/backup"), "/backup/confirm", stored="on").text
         assert "<Lake>" not in browser.get("/").html
-    with tarfile.open(fileobj=io.BytesIO(backup)) as archive:
-        archive.extraction_filter = lambda member, path: member
-        archive.extractall(tmp_path / "restored")
+    unpack(backup, key, tmp_path / "restored")
     shown = tapmesh(tmp_path / "restored/event", "venue", "show")
     assert "restored from a backup" in shown and "Event: <Lake> Per-tap cap: EUR 40.00" in shown
     with running_office(tmp_path / "restored/event") as browser:

@@ -1,4 +1,4 @@
-"""Opening a backup on the office's first page."""
+"""Opening a backup on the office's first page. These are plain, as earlier releases wrote them."""
 
 import errno
 import gzip
@@ -10,6 +10,7 @@ import stat
 import tarfile
 import tracemalloc
 from contextlib import closing
+from pathlib import PurePath
 
 import pytest
 import trio
@@ -17,7 +18,6 @@ import trio
 from gateway.office import backup_archive, restore
 from gateway.office.backup import find_default_ledger
 from gateway.office.backup_status import is_backed_up
-from gateway.office.pages.exports import export_backup
 from gateway.office.pages.this_computer import host_ledger
 from gateway.office.restore import RESTORE_ROUTE, restore_event
 from mesh.core.kinds import Role
@@ -25,22 +25,23 @@ from mesh.errors import TapmeshError
 from mesh.limits import BACKUP_BYTES_MAX, BACKUP_UNPACKED_BYTES_MAX
 from mesh.office.hosted import HostedState, read_hosted_state
 from mesh.office.venue import enrol_locally
-from mesh.shell.system.lock import is_locked, lock_directory
+from mesh.shell.system.lock import is_locked, try_locking
 from mesh.web import http as web
+from tests.support.backups import decrypt, key_end, make_backup, recovery_key
 from tests.support.devices.joining import make_event
 from tests.support.night.closing import tapmesh
 from tests.support.office import running_office
 
 
-def make_backup(directory):
+def make_plain_backup(directory):
     venue = trio.run(make_event, directory / "event")
     host_ledger(venue)
-    return export_backup(venue, venue / "ledger").read_bytes()
+    return decrypt(make_backup(venue, venue / "ledger"), recovery_key(venue))
 
 
 @pytest.fixture(scope="module")
 def backup(tmp_path_factory):
-    return make_backup(tmp_path_factory.mktemp("laptop"))
+    return make_plain_backup(tmp_path_factory.mktemp("laptop"))
 
 
 @pytest.fixture
@@ -73,13 +74,13 @@ def pack(files, *extra):
 
 def refusal(data, venue):
     with pytest.raises(TapmeshError) as caught:
-        restore_event(io.BytesIO(data), venue)
+        restore_event(io.BytesIO(data), venue, pytest.fail)
     assert list(venue.parent.parent.rglob("*")) == [venue.parent]
     return str(caught.value)
 
 
-def upload(browser, data):
-    return browser.submit(browser.first_page, RESTORE_ROUTE, backup=data)
+def upload(browser, data, **fields):
+    return browser.submit(browser.first_page, RESTORE_ROUTE, backup=data, **fields)
 
 
 def test_first_page_restores_after_a_refusal_and_starts_no_ledger(backup, venue):
@@ -103,7 +104,7 @@ def test_first_page_restores_after_a_refusal_and_starts_no_ledger(backup, venue)
 @pytest.mark.parametrize("convert", [bytes, gzip.decompress])
 def test_every_file_is_restored_and_private(backup, venue, convert):
     venue.mkdir()
-    restore_event(io.BytesIO(convert(backup)), venue)
+    restore_event(io.BytesIO(convert(backup)), venue, pytest.fail)
 
     files = {path.relative_to(venue.parent).as_posix(): path for path in venue.rglob("*") if path.is_file()}
     assert {name: path.read_bytes() for name, path in files.items()} == read_files(backup)
@@ -137,15 +138,16 @@ def test_backup_from_before_the_markers_still_counts_as_a_copy(backup, venue):
 def test_separate_ledger_is_kept_and_hosted_if_it_can_be(tmp_path, venue, roles):
     original = trio.run(make_event, tmp_path / "event")
     host_ledger(original)
-    files = read_files(export_backup(original, original / "ledger").read_bytes())
+    files = read_files(decrypt(make_backup(original, original / "ledger"), key := recovery_key(original)))
     shutil.rmtree(original / "ledger")
     tapmesh("venue", "revoke", "Office ledger", "--venue", original)
     trio.run(enrol_locally, original, tmp_path / "server", "Server", frozenset(roles), None)
     (tmp_path / "server/settlement.db").write_bytes(files["event/ledger/settlement.db"])
-    tapmesh("venue", "backup", tmp_path / "all.tar.gz", "--venue", original)
+    tapmesh("venue", "recovery-key", "--venue", original, "--confirm", key_end(original))
+    tapmesh("venue", "backup", tmp_path / "all.age", "--venue", original)
 
     with running_office(venue) as browser:
-        page = upload(browser, (tmp_path / "all.tar.gz").read_bytes())
+        page = upload(browser, (tmp_path / "all.age").read_bytes(), key=key)
 
     ledger = find_default_ledger(venue)
     assert ledger.parent == venue and (ledger / "settlement.db").exists()
@@ -155,12 +157,34 @@ def test_separate_ledger_is_kept_and_hosted_if_it_can_be(tmp_path, venue, roles)
         assert f"the office cannot run. It is now in {ledger}" in page.text
 
 
+@pytest.mark.parametrize("top", ["event/", "./event/", "Fête 2031/", "ledger/", "home/ann/event/", "./"])
+def test_directory_that_was_packed_by_hand_or_on_a_mac_is_restored(backup, venue, top):
+    files = {name.removeprefix("event/"): content for name, content in read_files(backup).items()}
+    remains = {"exports/full-backup/full-backup-1.tar.gz": backup, ".backup-k3x/snapshot": b"claims"}
+    packed = {top + name: content for name, content in (files | remains).items()}
+    attributes = {str(path.with_name(f"._{path.name}")): bytes(163) for path in map(PurePath, ["event", *packed])}
+
+    restore_event(io.BytesIO(pack(attributes | packed)), venue, pytest.fail)
+
+    assert {str(path.relative_to(venue)): path.read_bytes() for path in venue.rglob("*") if path.is_file()} == files
+    assert list(venue.parent.iterdir()) == [venue]
+
+
+def test_no_key_is_on_disk_during_the_long_steps(backup, venue, monkeypatch):
+    sizes = []
+    monkeypatch.setattr(
+        restore, "_check_databases", lambda path: sizes.extend(key.stat().st_size for key in path.rglob("*.key"))
+    )
+    restore_event(io.BytesIO(backup), venue, pytest.fail)
+    assert sizes == [0] * len(list(venue.rglob("*.key"))) != []
+
+
 def test_remains_of_a_killed_restore_are_removed_but_not_those_of_a_running_one(backup, venue):
     killed, running = (venue.with_name(f".tapmesh-restore-{number}") for number in range(2))
     (killed / "event").mkdir(parents=True)
     running.mkdir()
-    with lock_directory(running):
-        restore_event(io.BytesIO(backup), venue)
+    with try_locking(running):
+        restore_event(io.BytesIO(backup), venue, pytest.fail)
     assert sorted(venue.parent.iterdir()) == [running, venue]
 
 
@@ -168,7 +192,7 @@ def test_existing_directory_is_left_alone(backup, venue):
     venue.mkdir()
     (venue / "notes").write_text("mine")
     with pytest.raises(TapmeshError, match="already exists"):
-        restore_event(io.BytesIO(backup), venue)
+        restore_event(io.BytesIO(backup), venue, pytest.fail)
     assert sorted(venue.parent.rglob("*")) == [venue, venue / "notes"]
 
 
@@ -190,7 +214,8 @@ def test_foreign_file_is_refused(venue, data):
         header("event/link", type=tarfile.SYMTYPE, linkname="../.."),
         header("event/link", type=tarfile.LNKTYPE, linkname="event/authority/root.key"),
         header("event/pipe", type=tarfile.FIFOTYPE),
-        header("ledger"),
+        header("."),
+        header("other/authority/root.key"),
     ],
     ids=lambda member: member.name[:25],
 )
@@ -231,7 +256,7 @@ def test_repeated_member_replaces_nothing(backup, venue):
 
 
 def test_ledger_of_another_event_is_refused(backup, venue, tmp_path_factory):
-    other = read_files(make_backup(tmp_path_factory.mktemp("other")))
+    other = read_files(make_plain_backup(tmp_path_factory.mktemp("other")))
     ledger = {name: content for name, content in other.items() if name.startswith("event/ledger/")}
     assert "different events" in refusal(pack(read_files(backup) | ledger), venue)
 

@@ -1,8 +1,6 @@
 """What each role can do on the shared listener, over TLS."""
 
-import io
 import re
-import tarfile
 import threading
 from contextlib import ExitStack, closing, contextmanager
 from urllib.parse import urlsplit
@@ -19,6 +17,7 @@ from mesh.cli import main
 from mesh.errors import LocalError
 from mesh.web.tls import server_context
 from tests.support.backends.webhook import write_certificate
+from tests.support.backups import open_archive, read_key_from_sheet
 from tests.support.deadline import DEADLINE_S
 from tests.support.guest_page import IBAN, OTHER_IBAN, create_office
 from tests.support.menu import MenuTable
@@ -268,9 +267,9 @@ def test_slow_page_holds_up_none_that_needs_only_the_report(laptop, team):
         assert [team["help_desk"].get(path).status for path in ("/overview", "/sales", "/cases")] == [200] * 3
 
 
-def test_backup_does_not_hold_up_a_manager(laptop, team, monkeypatch):
+def test_job_that_changes_nothing_does_not_hold_up_a_manager(laptop, team, monkeypatch):
     manager = team["manager"]
-    with long_job(laptop, monkeypatch, "/backup/full"):
+    with long_job(laptop, monkeypatch, "/sales/balances"):
         preview = MenuTable(manager).add("Tea", "2.20").preview()
         assert "Tea 2.20" in manager.confirm(preview).text
 
@@ -288,12 +287,10 @@ def test_long_change_blocks_neither_the_help_desk_nor_a_removal_which_drops_wait
     assert ran == [ORGANISER]
 
 
-def test_backups_have_no_pairing_and_the_full_one_has_the_changes(laptop, team):
-    done = laptop.submit(laptop.get("/backup"), "/backup/full", no_ledger="on")
-    for address in ("/backup/download", next(link for link in done.links if link.startswith("/exports"))):
-        with tarfile.open(fileobj=io.BytesIO(laptop.get(address).body)) as archive:
-            names = archive.getnames()
-        assert not [name for name in names if "team" in name or "office.pem" in name]
+def test_backup_has_no_pairing_but_has_the_changes(laptop, team):
+    with open_archive(laptop.get("/backup/download?no_ledger=on").body, read_key_from_sheet(laptop)) as archive:
+        names = archive.getnames()
+    assert not [name for name in names if "team" in name or "office.pem" in name]
     assert "event/changes.jsonl" in names
 
 
