@@ -109,4 +109,4 @@ class Manual:
             page = render_page(file.read_text("utf-8"), partial(self._is_dead_link, path)).encode()
             return Response(HTTPStatus.OK, CONTENT_TYPES[".html"], page, headers=_HEADERS)
         content_type = CONTENT_TYPES.get(file.suffix, "text/plain; charset=utf-8")
-        return Response(HTTPStatus.OK, content_type, b"", headers=_HEADERS, file=file.open("rb"))
+        return Response(HTTPStatus.OK, content_type, b"", headers=_HEADERS, file=file)

@@ -10,7 +10,6 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcon
 from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
-from pathlib import Path
 from typing import Final
 from urllib.parse import quote, urlencode
 
@@ -310,5 +309,4 @@ def _download(download: Download) -> Response:
     headers = {**HEADERS, "content-disposition": f"attachment; filename*=UTF-8''{quote(download.name, safe='')}"}
     if isinstance(download.content, bytes):
         return Response(HTTPStatus.OK, download.content_type, download.content, headers=headers)
-    file = download.content.open("rb") if isinstance(download.content, Path) else download.content
-    return Response(HTTPStatus.OK, download.content_type, b"", headers=headers, file=file)
+    return Response(HTTPStatus.OK, download.content_type, b"", headers=headers, file=download.content)

@@ -13,6 +13,7 @@ from email.utils import formatdate
 from functools import partial
 from http import HTTPStatus
 from os import SEEK_END
+from pathlib import Path
 from typing import IO, Final
 from urllib.parse import parse_qsl, urlsplit
 
@@ -73,8 +74,8 @@ class Response:
     busy_s: float = 0.0
     """The server's processing time, excluding transfer. It travels in the Server-Timing header."""
     headers: Mapping[str, str] = field(default_factory=dict)
-    file: IO[bytes] | None = None
-    """An open file to stream in place of `body`, from its start. The server closes it."""
+    file: Path | IO[bytes] | None = None
+    """A file to stream in place of `body`. An open one is sent from its start, and then closed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,13 +287,13 @@ async def _move_to_spool(body: bytearray, spool: Spool) -> None:
 
 
 async def _send_response(client: _Client, response: Response, *, with_body: bool) -> None:
-    with response.file or nullcontext():
-        await _send_message(client, response, with_body=with_body)
+    with response.file.open("rb") if isinstance(response.file, Path) else response.file or nullcontext() as file:
+        await _send_message(client, response, file, with_body=with_body)
 
 
-async def _send_message(client: _Client, response: Response, *, with_body: bool) -> None:
+async def _send_message(client: _Client, response: Response, file: IO[bytes] | None, *, with_body: bool) -> None:
     connection = client.connection
-    size = len(response.body) if response.file is None else response.file.seek(0, SEEK_END)
+    size = len(response.body) if file is None else file.seek(0, SEEK_END)
     headers = [
         ("date", formatdate(usegmt=True)),
         ("content-type", response.content_type),
@@ -304,9 +305,9 @@ async def _send_message(client: _Client, response: Response, *, with_body: bool)
         headers.append(("allow", response.allow))
     reason = HTTPStatus(response.status).phrase.encode("ascii")
     data = connection.send(h11.Response(status_code=response.status, headers=headers, reason=reason)) or b""
-    if with_body and response.file is not None:
-        response.file.seek(0)
-        while chunk := await trio.to_thread.run_sync(response.file.read, _FILE_CHUNK_BYTES):
+    if with_body and file is not None:
+        file.seek(0)
+        while chunk := await trio.to_thread.run_sync(file.read, _FILE_CHUNK_BYTES):
             await _send(client, data + (connection.send(h11.Data(data=chunk)) or b""))
             data = b""
     elif with_body:

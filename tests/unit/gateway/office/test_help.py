@@ -66,8 +66,7 @@ def test_every_kind_of_picture_is_served_as_an_image(site):
 def test_only_the_files_of_the_site_are_served(site):
     (site.parent / "secret.html").write_text("secret")
     served = manual.Manual([site])
-    with served.response("/help/index.html").file as file:
-        assert file.name == str(site / "index.html")
+    assert served.response("/help/index.html").file == site / "index.html"
     (site / "index.html").unlink()
     for path in ("../secret.html", str(site.parent / "secret.html"), "docs", "", "index.html"):
         assert served.response(manual.PREFIX + path) is None
