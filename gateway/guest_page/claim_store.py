@@ -4,7 +4,7 @@ Deleted rows are overwritten, and there is no write-ahead log that could keep a 
 """
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -13,6 +13,9 @@ import apsw
 
 from mesh.core.row_format import RowFormat
 from mesh.errors import LocalError, StorageError
+from mesh.office.payouts.claim import CLAIM_ID_BYTES
+from mesh.office.payouts.guest_page import HOLDS
+from mesh.office.payouts.page_holds import OfficeClaim, decode_office_claim
 from mesh.shell.system.files import open_descriptor
 from mesh.shell.system.wal import durability_pragmas
 
@@ -59,10 +62,23 @@ class StoredClaim(NamedTuple):
     """A hash of the sender's cookie. Only that browser may correct the claim."""
     submission: bytes
     """Identifies the confirmation form, so that sending it twice makes one claim."""
+    account_ending: str
+    """Empty for a donation, and for a claim that an earlier release stored."""
 
 
 _CLAIM_ROW: Final = RowFormat(
-    StoredClaim, ("id", "wristband", "time_ms", "original", "is_donation", "is_contested", "browser", "submission")
+    StoredClaim,
+    (
+        "id",
+        "wristband",
+        "time_ms",
+        "original",
+        "is_donation",
+        "is_contested",
+        "browser",
+        "submission",
+        "account_ending",
+    ),
 )
 _COLUMNS: Final = ", ".join(_CLAIM_ROW.names)
 
@@ -107,25 +123,33 @@ class ClaimStore:
         if self._query("SELECT venue_id FROM store") != [(venue_id,)]:
             raise LocalError(f"{self._path} has the claims of another event: use another directory")
         self._query(_ADDITIONS)
+        if not self._query("SELECT 1 FROM pragma_table_info('claim') WHERE name = 'account_ending'"):
+            self._query("ALTER TABLE claim ADD COLUMN account_ending TEXT NOT NULL DEFAULT ''")
 
     def of_wristband(self, wristband: bytes) -> list[StoredClaim]:
         """Return a wristband's claims, oldest first."""
         rows = self._query(f"SELECT {_COLUMNS} FROM claim WHERE wristband = ? ORDER BY number", wristband)
         return [_decode_claim(row) for row in rows]
 
+    def from_office(self, wristband: bytes) -> list[OfficeClaim]:
+        """Return the wristband's claims that the office has entered or decided."""
+        query = "SELECT key, value FROM list_row WHERE name = ? AND key > ? AND key <= ?"
+        rows = self._query(query, HOLDS, wristband, wristband + b"\xff" * CLAIM_ID_BYTES)
+        return [decode_office_claim(key.removeprefix(wristband), value) for key, value in rows]
+
     def add(self, claim: StoredClaim, sealed: bytes, dropped: Iterable[bytes]) -> None:
         """Store a claim, and atomically delete those with the ids `dropped`."""
         row = *_CLAIM_ROW.encode(claim), sealed
         with self._translating_errors(), self._db:
             self._db.executemany("DELETE FROM claim WHERE id = ?", [(claim_id,) for claim_id in dropped])
-            self._db.execute(f"INSERT INTO claim ({_COLUMNS}, sealed) VALUES (?,?,?,?,?,?,?,?,?)", row)
+            self._db.execute(f"INSERT INTO claim ({_COLUMNS}, sealed) VALUES (?,?,?,?,?,?,?,?,?,?)", row)
 
     def sealed_after(self, cursor: int, limit: int) -> list[tuple[int, bytes, bytes]]:
         """Return (cursor, id, sealed claim) in order of arrival. Cursors are positive and never reused."""
         query = "SELECT number, id, sealed FROM claim WHERE number > ? ORDER BY number LIMIT ?"
         return self._query(query, cursor, limit)
 
-    def erase(self, ids: Iterable[bytes]) -> int:
+    def erase(self, ids: Sequence[bytes]) -> int:
         """Delete claims with their earlier versions, which would otherwise apply again. Return the number deleted.
 
         Their random ids are kept, so that another copy of the office can learn that it must not pay them.
@@ -136,6 +160,10 @@ class ClaimStore:
                 deleted = self._query(_ERASE, claim_id)
                 self._db.executemany("INSERT OR IGNORE INTO erased VALUES (?)", [(claim_id,), *deleted])
                 count += len(deleted)
+            # The office's next list would drop these rows too, but it may never arrive.
+            listed = f"name = ? AND substr(key, -{CLAIM_ID_BYTES}) IN ({','.join('?' * len(ids))})"
+            if self._query(f"DELETE FROM list_row WHERE {listed} RETURNING 1", HOLDS, *ids):
+                self._query("DELETE FROM list WHERE name = ?", HOLDS)
         return count
 
     def find_erased(self, ids: Iterable[bytes]) -> list[bytes]:

@@ -11,9 +11,10 @@ from gateway.guest_page.claim_store import StoredClaim
 from gateway.guest_page.statement import Statement
 from mesh.limits import CLAIM_VERSIONS_MAX, CLAIMS_PER_WRISTBAND_MAX
 from mesh.office.payouts.claim import Claim
-from mesh.office.payouts.page_holds import PageHold
+from mesh.office.payouts.page_holds import OfficeClaim, PageHold
 from mesh.office.payouts.payee import Payee
-from mesh.payments.views.wristbands.payouts import PayoutState
+from mesh.office.payouts.selection import Decision
+from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,31 +26,97 @@ class WristbandClaims:
     browser: bytes
     holds: Sequence[PageHold] = ()
     """What the office's latest plan for a run held back."""
+    from_office: Sequence[OfficeClaim] = ()
+
+    @property
+    def known(self) -> list[StoredClaim]:
+        """The page's claims and the office's, oldest first. Those that only the office has belong to no browser."""
+        claims = {claim.id: claim for claim in self.stored}
+        for claim_id, original, time_ms, ending, _ in self.from_office:
+            wristband = self.statement.wristband
+            listed = StoredClaim(claim_id, wristband, time_ms, original, not ending, False, b"", b"", ending)
+            claims.setdefault(claim_id, listed)
+        return sorted(claims.values(), key=lambda claim: claim.time_ms)
+
+    def find(self, claim_id: bytes) -> StoredClaim | None:
+        return next((claim for claim in self.known if claim.id == claim_id), None)
+
+    def decision(self, claim_id: bytes) -> Decision | None:
+        return next((claim.decision for claim in self.from_office if claim.id == claim_id), None)
+
+    @property
+    def returned(self) -> list[SignedPayout]:
+        return [payout for payout in self.statement.payouts if payout.state is PayoutState.RETURNED]
+
+    @property
+    def standing(self) -> list[SignedPayout]:
+        """The payouts that were neither cancelled nor returned."""
+        return [payout for payout in self.statement.payouts if not payout.is_reversed]
+
+    @property
+    def _latest_versions(self) -> list[StoredClaim]:
+        latest = {claim.original: claim for claim in self.known}
+        return sorted(latest.values(), key=lambda claim: claim.time_ms)
 
     @property
     def open(self) -> list[StoredClaim]:
-        """The latest version of each claim, oldest first. A returned transfer ends all that were made before it."""
-        latest = {claim.original: claim for claim in self.stored}
-        returned = [payout for payout in self.statement.payouts if payout.state is PayoutState.RETURNED]
-        return [
-            claim
-            for claim in self.stored
-            if latest[claim.original] is claim
-            and all(claim.time_ms > payout.time_ms and claim.id != payout.body.claim for payout in returned)
-        ]
+        """The claims in force, oldest first, by the rules of :mod:`mesh.office.payouts.selection`."""
+        return [claim for claim in self._latest_versions if self._is_in_force(claim)]
+
+    def _is_in_force(self, claim: StoredClaim) -> bool:
+        decision = self.decision(claim.id)
+        if decision is Decision.REJECTED or any(payout.body.claim == claim.id for payout in self.returned):
+            return False
+        return decision is Decision.CHOSEN or not self.predates_return(claim)
+
+    def predates_return(self, claim: StoredClaim) -> bool:
+        return any(claim.time_ms <= payout.time_ms for payout in self.returned)
 
     @property
     def own(self) -> StoredClaim | None:
         return next((claim for claim in self.open if claim.browser == self.browser), None)
 
     @property
+    def rejected(self) -> StoredClaim | None:
+        """The newest rejected claim, unless its account is paid anyway, or this browser has a claim in force."""
+        sent = (self.find(payout.body.claim) for payout in self.standing if payout.was_released)
+        accepted = {destination(claim) for claim in (*self.open, *filter(None, sent))}
+        rejected = [
+            claim
+            for claim in self._latest_versions
+            if self.decision(claim.id) is Decision.REJECTED and destination(claim) not in accepted
+        ]
+        return rejected[-1] if rejected and self.own is None else None
+
+    @property
     def are_competing(self) -> bool:
-        return len(self.open) > 1 or any(claim.is_contested for claim in self.open)
+        claims = self.open
+        has_unseen_competitor = any(claim.is_contested and self.decision(claim.id) is None for claim in claims)
+        return has_unseen_competitor or len(set(map(destination, claims))) > 1
+
+    def is_stopped(self, payout: SignedPayout) -> bool:
+        """Return True if the export will leave this payout out, because the claims have changed since it was signed."""
+        claim = self.find(payout.body.claim)
+        has_ended = claim is not None and claim not in self.open
+        return payout.state is PayoutState.PENDING and (has_ended or self.are_competing)
+
+    def visible_ending(self, claim_id: bytes) -> str:
+        """Return the end of a claim's account, unless the visitor may have found the wristband, or it is unknown."""
+        claim, statement = self.find(claim_id), self.statement
+        may_be_finder = statement.is_replaced or statement.is_blocked or statement.was_reported_lost
+        if claim is None or (may_be_finder and claim.browser != self.browser):
+            return ""
+        return claim.account_ending
 
     @property
     def can_claim(self) -> bool:
         """False for a replaced wristband, even after a late credit: whoever found it can get its code."""
         return self.statement.may_be_owed and not self.statement.is_replaced
+
+    @property
+    def accepts_claim(self) -> bool:
+        """True also for a form that was opened in time, if it can keep money from going to the wrong account."""
+        return self.can_claim or self.own is not None or (bool(self.standing) and not self.statement.is_replaced)
 
     def add(self, claim_id: bytes, now_ms: int, payee: Payee | None) -> tuple[Claim, list[bytes]]:
         """Return this browser's new claim, and the ids of the stored ones that must make room for it.
@@ -65,8 +132,13 @@ class WristbandClaims:
             versions = [claim.id for claim in unnamed if claim.original == own.original]
             oldest = versions[: 1 - CLAIM_VERSIONS_MAX]
             return Claim(claim_id, wristband, time_ms, payee, own.original, own.is_contested), oldest
-        others = [claim for claim in self.open if claim.id not in named]
+        others = [claim for claim in self.open if claim in unnamed]
         if len(others) < CLAIMS_PER_WRISTBAND_MAX:
             return Claim(claim_id, wristband, time_ms, payee), []
         newest = [claim.id for claim in unnamed if claim.original == others[-1].original]
         return Claim(claim_id, wristband, time_ms, payee, contested=True), newest
+
+
+def destination(claim: StoredClaim) -> str | bytes | None:
+    """Tell accounts apart as far as the page can. The office compares whole numbers, and reports any difference."""
+    return None if claim.is_donation else claim.account_ending or claim.id

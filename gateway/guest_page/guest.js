@@ -17,3 +17,26 @@ addEventListener("hashchange", () => {
   history.replaceState(null, "", location.href);
   location.reload();
 });
+
+// The server keeps nothing before a claim is sent, so this tab keeps the draft: Back, a reload and another language all
+// load an empty form.
+const claim = document.getElementById("claim");
+if ("sent" in document.body.dataset) {
+  sessionStorage.removeItem(fragment);
+}
+if (claim) {
+  const fields = [...claim.querySelectorAll("input:not([type=hidden])")];
+  const draft = JSON.parse(sessionStorage.getItem(fragment)) ?? {};
+  for (const field of fields.filter(({ name }) => draft[name])) {
+    field.value ||= draft[field.name];
+    for (const fold of document.querySelectorAll(`details:has(#${field.id})`)) {
+      fold.open = true;
+    }
+  }
+  const save = () => {
+    const typed = Object.fromEntries(fields.map(({ name, value }) => [name, value]));
+    sessionStorage.setItem(fragment, JSON.stringify(typed));
+  };
+  addEventListener("input", save);
+  addEventListener("submit", save);
+}

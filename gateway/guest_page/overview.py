@@ -9,11 +9,12 @@ from typing import Final, Literal, NamedTuple
 
 from babel.dates import format_date
 
-from gateway.guest_page.claims import WristbandClaims
+from gateway.guest_page.claims import WristbandClaims, destination
 from gateway.guest_page.holds import advise_on, find_holds, will_be_paid
 from gateway.guest_page.ledger_reader import LedgerState
 from gateway.guest_page.statement import Statement
 from mesh.messages import _, sentences
+from mesh.office.payouts.selection import Decision
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.wristbands.movement_text import describe_movement
@@ -51,6 +52,8 @@ class Wording:
     currency: Currency
     language: str
     zone: tzinfo | None
+    contact: str = ""
+    """Says how to reach the organiser."""
 
     def number(self, amount_minor: int) -> str:
         """Format an amount without its sign and currency."""
@@ -86,7 +89,7 @@ class Wording:
 
     def notices(self, claims: WristbandClaims) -> list[Notice]:
         statement = claims.statement
-        payouts = [self._payout_notice(payout) for payout in reversed(statement.payouts) if not payout.is_reversed]
+        payouts = [self._payout_notice(claims, payout) for payout in reversed(claims.standing)]
         holds = dict.fromkeys(self._hold_notice(minor, advise_on(why)) for why, minor in find_holds(claims).items())
         notices = [*self._wristband_notices(statement), *holds, *self._claim_notices(claims), *payouts]
         if not notices and not statement.own_minor:
@@ -118,26 +121,48 @@ class Wording:
             text = _("Its balance may change, and is paid only after a check. Contact the organiser.")
             yield Notice("amber", _("This wristband is blocked"), text)
 
+    def not_sent_notice(self) -> Notice:
+        text = _(
+            "It came too late: this wristband has no balance to claim any more. If in doubt, contact the organiser."
+        )
+        return Notice("red", _("Your claim was not sent"), sentences(text, self.contact))
+
     def _claim_notices(self, claims: WristbandClaims) -> Iterator[Notice]:
-        payouts, own = claims.statement.payouts, claims.own
-        paid = {payout.body.claim for payout in payouts if not payout.is_reversed}
-        returned = [payout for payout in payouts if payout.state is PayoutState.RETURNED]
+        yield from self._unused_notices(claims)
+        if rejected := claims.rejected:
+            text = _("The organiser has rejected the claim of {time}. If it was yours, contact the organiser.")
+            text = text.format(time=self._time(rejected.time_ms))
+            yield Notice("red", _("Claim rejected"), sentences(text, self.contact))
         if not claims.statement.may_be_owed:
-            if own is not None and paid and own.id not in paid:
-                text = _(
-                    "Another claim was paid, or your change came too late. Contact the organiser if the money does not "
-                    "reach you."
-                )
-                yield Notice("amber", _("Your latest claim was not used"), text)
-        elif claims.open:
+            return
+        if claims.open:
             yield self._received_notice(claims)
             if claims.are_competing:
                 text = _("If they differ, nothing is paid until they have been checked. Contact the organiser.")
                 yield Notice("amber", _("This wristband has several claims"), text)
-        elif returned:
+        elif claims.returned and claims.decision((returned := claims.returned[-1].body).claim) is not Decision.REJECTED:
             text = _("The transfer of {amount} did not reach the account. Check your bank details and claim again.")
-            amount = self.currency.format(returned[-1].body.amount_minor)
-            yield Notice("red", _("Transfer returned"), text.format(amount=amount))
+            text = text.format(amount=self.currency.format(returned.amount_minor))
+            yield Notice("red", _("Transfer returned"), sentences(text, _name_account(claims, returned.claim)))
+
+    def _unused_notices(self, claims: WristbandClaims) -> Iterator[Notice]:
+        """Tell this browser if the latest payout is for another claim than its own."""
+        if (own := claims.own) is None or not claims.standing:
+            return
+        payout = claims.standing[-1]
+        paid = claims.find(payout.body.claim)
+        if paid is None or paid.time_ms < own.time_ms:
+            text = _(
+                "It came too late: {amount} had already been approved for an earlier claim. Your new one is saved, "
+                "but can be used only if the money has not gone to the bank yet. Contact the organiser now."
+            ).format(amount=self.currency.format(payout.body.amount_minor))
+            yield Notice("red", _("Your latest claim was not used"), sentences(text, self.contact))
+        elif destination(paid) != destination(own):
+            text = _(
+                "Another claim was paid, or your change came too late. Contact the organiser if the money does not "
+                "reach you."
+            )
+            yield Notice("amber", _("Your latest claim was not used"), sentences(text, self.contact))
 
     def _received_notice(self, claims: WristbandClaims) -> Notice:
         claim = claims.own or claims.open[-1]
@@ -146,28 +171,38 @@ class Wording:
         else:
             headline = _("Claim received")
             text = _("The balance will be transferred after the event. Open this page again to see the progress.")
-        if claims.own is None:
-            sent = _("Submitted from another browser on {time}. If that was not you, contact the organiser.")
+        account = _name_account(claims, claim.id)
+        if claims.predates_return(claim):
+            headline = _("To be paid again")
+            origin = _("The last transfer came back, and the organiser will try again.")
+        elif claims.decision(claim.id) is Decision.CHOSEN:
+            origin = _("The organiser has confirmed the claim of {time}.")
+        elif not claim.browser:
+            origin = _("Entered by the organiser on {time}.")
+        elif claims.own is None:
+            account = ""
+            origin = _("Submitted from another browser on {time}. If that was not you, contact the organiser.")
         else:
-            sent = _("Submitted on {time}.")
-        return Notice(
-            "plain",
-            headline,
-            sentences(text if will_be_paid(claims) else "", sent.format(time=self._time(claim.time_ms))),
-        )
+            origin = _("Submitted on {time}.")
+        promise = text if will_be_paid(claims) else ""
+        return Notice("plain", headline, sentences(promise, origin.format(time=self._time(claim.time_ms)), account))
 
-    def _payout_notice(self, payout: SignedPayout) -> Notice:
+    def _payout_notice(self, claims: WristbandClaims, payout: SignedPayout) -> Notice:
         values = {"amount": self.currency.format(payout.body.amount_minor), "time": self._time(payout.changed_ms)}
+        account = _name_account(claims, payout.body.claim)
         if payout.state is PayoutState.IN_DOUBT:
             text = _("The organiser is checking a payment of {amount}, which may already have been made.")
+            return Notice("amber", _("Payment being checked"), sentences(text.format(**values), account))
+        if claims.is_stopped(payout):
+            text = _("{amount} was approved, but the claim has changed since. The organiser checks it before paying.")
             return Notice("amber", _("Payment being checked"), text.format(**values))
         if _is_donation(payout):
             return Notice("green", _("Donated"), _("Thank you for donating {amount}.").format(**values))
         if payout.state is PayoutState.PENDING:
             text = _("The organiser has approved {amount} and is preparing the transfer.")
-            return Notice("plain", _("Being paid"), text.format(**values))
+            return Notice("plain", _("Being paid"), sentences(text.format(**values), account))
         text = _("The transfer of {amount} was released to the bank on {time}. It may take a few days to arrive.")
-        return Notice("green", _("Transfer sent"), text.format(**values))
+        return Notice("green", _("Transfer sent"), sentences(text.format(**values), account))
 
     def _signed(self, amount_minor: int) -> str:
         return ("\N{MINUS SIGN}" if amount_minor < 0 else "+") + self.number(amount_minor)
@@ -185,3 +220,8 @@ def _format_day(day: date, language: str) -> str:
 
 def _is_donation(payout: SignedPayout) -> bool:
     return payout.body.method is PayoutMethod.DONATION
+
+
+def _name_account(claims: WristbandClaims, claim_id: bytes) -> str:
+    ending = claims.visible_ending(claim_id)
+    return ending and _("The account number ends in {digits}.").format(digits=ending)

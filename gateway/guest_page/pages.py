@@ -55,26 +55,40 @@ class Pages:
     """The page's public address, or a relative one."""
     has_printed_codes: Callable[[], bool]
 
-    def sign_in(self, status: int = HTTPStatus.OK, error: str = "") -> Response:
-        return self._render("sign_in.html", status, error=error, has_printed_codes=self.has_printed_codes())
+    def sign_in(self, status: int = HTTPStatus.OK, error: str = "", typed: Mapping[str, str] | None = None) -> Response:
+        has_printed_codes = self.has_printed_codes()
+        return self._render("sign_in.html", status, error=error, typed=typed or {}, has_printed_codes=has_printed_codes)
 
     def problem(self, status: int, message: str) -> Response:
         return self._render("problem.html", status, message=message, address=self.address)
 
     def overview(
-        self, visit: Visit, now_ms: int, typed: Mapping[str, str] | None = None, invalid: PayeeField | None = None
+        self,
+        visit: Visit,
+        now_ms: int,
+        typed: Mapping[str, str] | None = None,
+        invalid: PayeeField | None = None,
+        *,
+        is_sent: bool = False,
     ) -> Response:
-        """`typed` fills in the claim form, in which the field `invalid` is marked."""
+        """`typed` fills in the claim form, in which the field `invalid` is marked.
+
+        `is_sent` lets the browser forget its draft.
+        """
         claims, wording = visit.claims, self._wording(visit)
         form = "claim" if not claims.open else "compete" if claims.own is None else "correct"
+        notices, has_form = wording.notices(claims), claims.can_claim if typed is None else claims.accepts_claim
+        if typed is not None and not has_form:
+            notices.insert(0, wording.not_sent_notice())
         return self._render(
             "overview.html",
             HTTPStatus.OK if invalid is None else HTTPStatus.UNPROCESSABLE_ENTITY,
             visit,
             freshness=wording.freshness(claims.statement, visit.ledger, now_ms),
-            notices=wording.notices(claims),
+            notices=notices,
             history=wording.history(claims.statement),
-            form=form if claims.can_claim else None,
+            form=form if has_form else None,
+            is_sent=is_sent,
             is_editing=typed is not None,
             typed={name: (typed or {}).get(name, "") for name in (*PAYEE_FIELDS, "email")},
             errors={} if invalid is None else {invalid: texts.PAYEE_ERRORS[invalid]},
@@ -89,7 +103,10 @@ class Pages:
         return self._render("confirmation.html", HTTPStatus.OK, visit, details=details, submission=submission)
 
     def _wording(self, visit: Visit) -> Wording:
-        return Wording(visit.config.currency, self.language, self.organiser.zone())
+        return Wording(visit.config.currency, self.language, self.organiser.zone(), self._contact())
+
+    def _contact(self) -> str:
+        return self.organiser.contact and _("Organiser: {contact}").format(contact=self.organiser.contact)
 
     def _render(self, template: str, status: int, visit: Visit | None = None, **context: object) -> Response:
         if visit is not None:
@@ -108,7 +125,7 @@ class Pages:
             language=self.language,
             languages=LANGUAGE_NAMES,
             event=self.event,
-            contact=self.organiser.contact and _("Organiser: {contact}").format(contact=self.organiser.contact),
+            contact=self._contact(),
             legal_url=self.organiser.legal_url,
             fragment="" if visit is None else f"#{visit.fragment}",
             **context,

@@ -28,7 +28,7 @@ from gateway.settlement.accounting.rows import LedgerUnavailable
 from mesh.office.payouts.claim import CLAIM_ID_BYTES, SEED_BYTES, seal_claim
 from mesh.office.payouts.guest_page import CODES, HOLDS
 from mesh.office.payouts.page_holds import decode_holds
-from mesh.office.payouts.payee import BadPayee, Payee, make_payee, parse_email
+from mesh.office.payouts.payee import BadPayee, Payee, account_ending, make_payee, parse_email
 from mesh.payments.formats.access_code import access_link
 from mesh.shell.system.runtime import unix_ms
 from mesh.translations import choose_language
@@ -66,10 +66,10 @@ class GuestSite:
         sign_in = SignIn(self.settings.access_key, self.ledger, self.store, self.attempts)
         attempt = sign_in.check(form, client, self.monotonic_s())
         if attempt.wait_s:
-            refusal = pages.sign_in(HTTPStatus.TOO_MANY_REQUESTS, texts.TOO_MANY_ATTEMPTS)
+            refusal = pages.sign_in(HTTPStatus.TOO_MANY_REQUESTS, texts.TOO_MANY_ATTEMPTS, form)
             return _with_header(refusal, "retry-after", str(math.ceil(attempt.wait_s)))
         if not attempt.wristbands:
-            return pages.sign_in(HTTPStatus.FORBIDDEN, texts.NO_MATCH)
+            return pages.sign_in(HTTPStatus.FORBIDDEN, texts.NO_MATCH, form)
         if (visit := self._open(attempt.wristbands, sign_in, browser_secret)) is None:
             return pages.problem(HTTPStatus.NOT_FOUND, texts.NOT_ARRIVED)
         response = self._step(pages, visit, form)
@@ -80,9 +80,11 @@ class GuestSite:
         return _with_header(response, "set-cookie", f"{_COOKIE_NAME}={browser_secret}; {attributes}")
 
     def _step(self, pages: Pages, visit: Visit, form: Mapping[str, str]) -> Response:
-        step = form.get("step") if visit.claims.can_claim else None
-        if step not in {"review", "confirm"}:
-            return pages.overview(visit, self.now_ms(), form if step == "edit" else None)
+        step = form.get("step")
+        if step not in {"edit", "review", "confirm"}:
+            return pages.overview(visit, self.now_ms())
+        if step == "edit" or not visit.claims.accepts_claim:
+            return pages.overview(visit, self.now_ms(), form)
         try:
             payee = None if "donate" in form else make_payee(*(form.get(name, "") for name in PAYEE_FIELDS))
             email = parse_email(form.get("email", ""))
@@ -91,7 +93,7 @@ class GuestSite:
         if step == "review":
             return pages.confirmation(visit, payee, email)
         claims = self._submit(visit.claims, payee, email, form.get("submission", ""))
-        return pages.overview(replace(visit, claims=claims), self.now_ms())
+        return pages.overview(replace(visit, claims=claims), self.now_ms(), is_sent=True)
 
     def _submit(self, claims: WristbandClaims, payee: Payee | None, email: str, submission: str) -> WristbandClaims:
         """Seal and store a claim, unless this form was sent before. Return the wristband's claims."""
@@ -113,6 +115,7 @@ class GuestSite:
             is_contested=claim.contested,
             browser=claims.browser,
             submission=digest,
+            account_ending=account_ending(payee),
         )
         self.store.add(visible, sealed, dropped)
         return replace(claims, stored=self.store.of_wristband(claim.wristband))
@@ -127,7 +130,8 @@ class GuestSite:
         # Hashed with the wristband, so that the file does not show which claims came from one person.
         browser = hashlib.sha256(wristband + browser_secret.encode()).digest()
         holds = decode_holds(held) if (held := self.store.look_up(HOLDS, wristband)) else []
-        claims = WristbandClaims(statement, self.store.of_wristband(wristband), browser, holds)
+        stored, from_office = self.store.of_wristband(wristband), self.store.from_office(wristband)
+        claims = WristbandClaims(statement, stored, browser, holds, from_office)
         fragment = access_link(None, self.settings.access_key, wristband)
         return Visit(claims, ledger, ledger.config, sign_in.ticket(wristband), fragment)
 

@@ -31,6 +31,7 @@ class Statement:
     """True if the wristband was used at a device whose entries have not arrived."""
     is_blocked: bool = False
     is_replaced: bool = False
+    was_reported_lost: bool = False
     unconfirmed_minor: int = 0
     """Top-ups that the balance does not include, because only unproven records show them."""
     has_cancelled_credit: bool = False
@@ -89,6 +90,7 @@ class GuestLedger(VenueLedger):
             has_gaps=statement.has_gaps,
             is_blocked=self._is_blocked(wristband, account),
             is_replaced=bool(outgoing_reissues(account)),
+            was_reported_lost=self._holdings.views.blocks.was_reported(wristband, self._accounts.wristbands()),
             unconfirmed_minor=statement.unconfirmed_minor,
             has_cancelled_credit=self._has_cancelled_credit(wristband),
         )

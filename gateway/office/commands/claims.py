@@ -8,6 +8,7 @@ import click
 
 from gateway.office.text import claims as reports
 from gateway.office.text.erasure import erased_lines, preview_lines
+from gateway.office.text.payouts import late_lines
 from mesh.commands.inspection import print_json
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
 from mesh.commands.options import FILE, decimal_comma_option, json_option, option_group, out_option, venue_option
@@ -35,7 +36,8 @@ def fetch(venue: Path, page: str | None) -> None:
 
     The claims also stay on the page, so a restored office can fetch them again.
     """
-    echo(reports.fetched_text(fetch_claims(venue, page)))
+    fetched = fetch_claims(venue, page)
+    echo_lines([reports.fetched_text(fetched), *late_lines(fetched.late)])
 
 
 @click.command("import")

@@ -8,6 +8,7 @@ from gateway.office.handlers import Done, Download, Page, Routes, Submission, Vi
 from gateway.office.pages.payouts import parse_day
 from gateway.office.text import claims as reports
 from gateway.office.text.erasure import erased_lines, preview_lines
+from gateway.office.text.payouts import late_lines
 from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.limits import CLAIM_LIST_BYTES_MAX, CODE_LIST_BYTES_MAX
@@ -16,6 +17,7 @@ from mesh.office.payouts.claim_import import BadClaimList
 from mesh.office.payouts.claims import Imported, fetch_claims, list_contacts, open_claims, open_with_views
 from mesh.office.payouts.erasure import Erasure, ErasureRequest, erase_claims
 from mesh.office.payouts.holds import awaits_owner
+from mesh.office.payouts.late_claims import find_late_claims
 from mesh.office.payouts.payee import format_iban
 from mesh.office.payouts.printed_codes import CodeImport, check_sample, import_codes, remove_codes
 from mesh.office.payouts.selection import ClaimStatus
@@ -25,7 +27,8 @@ from mesh.payments.views.wristbands.number import wristband_number
 
 _ROWS_SHOWN_MAX: Final = 200
 _HELD_AS_LOST: Final = "held back: reported lost"
-_UNDECIDED: Final = (ClaimStatus.COMPETING, _HELD_AS_LOST)
+_LATE: Final = "arrived after signing"
+_UNDECIDED: Final = (ClaimStatus.COMPETING, _HELD_AS_LOST, _LATE)
 _CLAIM_FIELDS: Final = {
     "number": "wristband",
     "holder": "account holder",
@@ -45,7 +48,8 @@ routes = Routes()
 
 @routes.action("/payouts/fetch", "Fetching claims")
 def fetch(form: Submission) -> Done:
-    return Done(reports.fetched_text(fetch_claims(form.venue)))
+    fetched = fetch_claims(form.venue)
+    return Done(reports.fetched_text(fetched), *late_lines(fetched.late))
 
 
 @routes.action("/payouts/import", "Importing claims")
@@ -88,12 +92,15 @@ def list_claims(form: Submission) -> Page:
         stored = [one for one in claims.store.load() if one.claim.wristband.hex().startswith(digits)]
         listed = list(reports.claim_documents(views, stored, show_accounts=form.flag("show_accounts")))
         unconfirmed = {entry.claim.id.hex() for entry in stored if awaits_owner(views, entry)}
+        late = {one.claim.id.hex() for one in find_late_claims(stored, views.cards)}
     if ending:  # A status depends on the wristband's other claims, so those are left out only now.
         matching = {entry.claim.id.hex() for entry in stored if _account_ends_with(entry.claim, ending)}
         listed = [claim for claim in listed if claim["claim"] in matching]
     for claim in listed:
         if claim["status"] == "open" and claim["claim"] in unconfirmed:
             claim["status"] = _HELD_AS_LOST
+        elif claim["status"] == "open" and claim["claim"] in late:
+            claim["status"] = _LATE
     listed.sort(key=lambda claim: claim["status"] not in _UNDECIDED)
     counts = Counter(claim["status"] for claim in listed)
     return Page("claims.html", claims=listed[:_ROWS_SHOWN_MAX], counts=counts, search=form.data, undecided=_UNDECIDED)

@@ -23,6 +23,7 @@ from mesh.office.payouts.claims import open_claims, update_payer
 from mesh.office.payouts.debits import Debit, check_amount
 from mesh.office.payouts.directory import DirectoryOffice, restore_obstacles
 from mesh.office.payouts.holds import ClaimHold
+from mesh.office.payouts.late_claims import LateClaim, find_late_claims
 from mesh.office.payouts.payer import PAYER_FIELDS, Payer, make_payer
 from mesh.office.payouts.planning import Plan, event_config, plan_run, run_obstacles
 from mesh.office.payouts.procedure import Correction, Reversal, cancel_run, record_paid, record_returns
@@ -74,7 +75,8 @@ def payouts(visit: Visit) -> Page:
         with open_claims(visit.venue) as opened:
             claims, payers = opened.store.unrejected_ids(), opened.store.payers()
             if 0 < len(left := claims_in_no_run(claims, runs)) < min(len(claims), _CLAIMS_ASSESSED_MAX):
-                nothing_due = _count_nothing_due(visit, opened.store, left)
+                nothing_due, late = _assess(visit, opened.store, left)
+                warnings += reports.late_lines(late)
     except StorageError as error:  # Downloads and returned transfers need no claims.
         obstacles.append(message_of(error))
     return Page(
@@ -84,7 +86,7 @@ def payouts(visit: Visit) -> Page:
             claims, runs, [path.name for path in files], with_balance, can_sign=not obstacles, nothing_due=nothing_due
         ),
         obstacles=obstacles,
-        debit_warnings=warnings,
+        warnings=warnings,
         runs=[reports.run_fields(run) | {"name": run.name} for run in runs],
         files=files,
         rejectable={
@@ -98,13 +100,15 @@ def payouts(visit: Visit) -> Page:
     )
 
 
-def _count_nothing_due(visit: Visit, store: ClaimStore, claims: set[bytes]) -> int:
+def _assess(visit: Visit, store: ClaimStore, claims: set[bytes]) -> tuple[int, list[LateClaim]]:
+    """Of the claims in no run, count those with nothing due, and return those that came too late for one."""
     store.load_of((), index := visit.office.claim_index)
     stored = store.load_of({index[claim] for claim in claims}, index)
     with visit.replica() as replica:
         plan = plan_run(replica.holdings, stored)
+        late = list(find_late_claims(stored, replica.holdings.views.cards))
     due = {one.claim.wristband for one in plan.payments} | {one.wristband for one in plan.held}
-    return sum(index[claim] not in due for claim in claims)
+    return sum(index[claim] not in due for claim in claims), late
 
 
 @routes.action("/payouts/run", "Preparing the payout run", first=SETTLE_FIRST)

@@ -7,11 +7,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from gateway.office.text.claim_checks import check_fields, check_lines
-from mesh.core.text import format_count
+from mesh.core.text import format_count, format_list
 from mesh.messages import capitalise
 from mesh.office.payouts.claim_store import payer_values
 from mesh.office.payouts.directory import Exported
 from mesh.office.payouts.holds import REASON_TEXTS, ClaimHold, HeldBack, Reason
+from mesh.office.payouts.late_claims import LateClaim
 from mesh.office.payouts.payee import format_iban
 from mesh.office.payouts.payer import PAYER_FIELDS, Payer
 from mesh.office.payouts.planning import Plan
@@ -104,6 +105,11 @@ _REMEDIES: Final[dict[Reason, str]] = {
 _CHOOSE_IF_PAID: Final = advise(
     "That till is written off. Choose whether it paid this out in cash when you ", SettleDoubts(), "."
 )
+_LATE_FOR_FILE: Final = advise(
+    "Its bank file has the earlier ones. If you have not submitted it, ",
+    option("run 'tapmesh payouts cancel RUN --not-submitted'", "use 'Cancel a rejected file'"),
+    ", and sign a new run. Otherwise ask your bank to recall the transfer, or reject the new claim.",
+)
 _HELD_SHOWN_MAX: Final = 50
 
 
@@ -145,6 +151,17 @@ def held_lines(title: str, held: Sequence[HeldBack], currency: Currency) -> list
                 lines.append(advise(f"    and {more:,} more", option("; --json lists all")))
     total = currency.format(sum(one.amount_minor for one in held))
     return [f"{title}: {format_count(len(held), 'wristband')}, {total}", *lines] if lines else []
+
+
+def late_lines(late: Iterable[LateClaim]) -> Iterator[str]:
+    """Warn of each run that has payouts with outdated bank details."""
+    numbers = defaultdict[tuple[str, bool], set[str]](set)
+    for _, payout in late:
+        numbers[short_id(payout.body.run), payout.was_released].add(wristband_number(payout.body.card))
+    for (run, was_released), of_run in numbers.items():
+        listed = format_list(sorted(of_run), _HELD_SHOWN_MAX)
+        remedy = _LATE_FOR_FILE if was_released else "Its export leaves those payouts out, for the next run."
+        yield advise(Caution(f"WARNING: after run {run} was signed, other bank details arrived for {listed}. "), remedy)
 
 
 def held_fields(held: HeldBack) -> Document:
@@ -243,6 +260,7 @@ def _run_export_lines(result: Export, paths: list[Path]) -> Iterator[str]:
         lines.append(
             Caution("WARNING: this run was exported before. Submit these files only if your bank does not have them.")
         )
+    lines += late_lines(result.late)
     if pending := run.in_state(PayoutState.PENDING):
         lines.append(f"Not in the files: {len(pending):,}. To pay them in a new run, first cancel run {run.name}.")
     return join_sections(totals, held_lines("Left out and cancelled", result.left_out, result.currency), lines)

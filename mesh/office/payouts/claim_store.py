@@ -79,6 +79,11 @@ class ClaimStore:
                 found += [stored] if stored.claim.wristband in wristbands else []
         return found
 
+    def originals_of(self, ids: Iterable[bytes]) -> set[bytes]:
+        """Return the ids that these claims share with their corrections."""
+        rows = [row for claim_id in ids for row in self._file.read(f"{_SELECT_CLAIMS} WHERE id = ?", [claim_id])]
+        return {stored.claim.original for stored in self._decrypt(rows)}
+
     def _decrypt(self, rows: Iterable[tuple[Any, ...]]) -> list[StoredClaim]:
         return [
             StoredClaim(self._open(sealed, copy), bool(from_page), _DECISIONS.get(decision))

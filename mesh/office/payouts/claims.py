@@ -15,6 +15,7 @@ from mesh.office.payouts.claim_store import ClaimStore, open_claim_store, payer_
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.contacts import Contact, find_contacts
 from mesh.office.payouts.guest_page import CODES, GuestPageClient, GuestPageError, claim_key, page_errors
+from mesh.office.payouts.late_claims import LateClaim, find_late_claims
 from mesh.office.payouts.page_holds import encode_holds
 from mesh.office.payouts.payee import is_bic_of
 from mesh.office.payouts.payer import Payer, make_payer
@@ -54,6 +55,7 @@ class Fetched:
     """The number of stored claims that another copy of the office has rejected or erased."""
     codes_sent: int = 0
     has_foreign_codes: bool = False
+    late: Sequence[LateClaim] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +118,7 @@ class Claims:
         return 0 if version == before else len(codes)
 
     def update_page(self, holdings: Holdings) -> None:
-        """Tell the page what is held back, and withdraw the claims that were rejected while it could not be reached."""
+        """Tell the page what is held back or decided, and withdraw what was rejected while it could not be reached."""
         if self.page is not None:
             stored, on_page = self.store.load(), self.store.expected_on_page()
             rejected = (one for one in stored if one.decision is Decision.REJECTED and one.claim.id in on_page)
@@ -231,16 +233,14 @@ class Claims:
         return claim, [one for one in claims if one.claim.wristband == claim.wristband]
 
     def _withdraw_from_page(self, views: DeviceViews, rejected: Iterable[StoredClaim]) -> None:
-        """The page then offers its form again. Paid claims stay, because a restored office needs them to export."""
-        unpaid = [
-            one.claim.id
-            for one in rejected
-            if one.from_page
-            and not any(
-                payout.was_released and payout.body.claim == one.claim.id
-                for payout in views.cards.payouts.of(one.claim.wristband)
-            )
-        ]
+        """The page then offers its form again. Paid claims stay, because a restored office needs them to export.
+
+        So do their corrections, with which the page would erase them.
+        """
+        claims = [one.claim for one in rejected if one.from_page]
+        payouts = [payout for claim in claims for payout in views.cards.payouts.of(claim.wristband)]
+        paid = self.store.originals_of({payout.body.claim for payout in payouts if payout.was_released})
+        unpaid = [claim.id for claim in claims if claim.original not in paid]
         if self.page and unpaid:
             self.page.erase_claims(unpaid)
             self.store.withdraw(unpaid)
@@ -302,7 +302,8 @@ def list_contacts(venue: Path) -> tuple[list[Contact], Currency]:
 
 
 def fetch_claims(venue: Path, page_address: str | None = None) -> Fetched:
-    with open_with_views(venue, page_address, use_page=True) as (claims, _):
+    with open_with_views(venue, page_address, use_page=True) as (claims, views):
         if claims.page is None:
             raise PayoutRefused("the event has no guest page. Set one", SetGuestPage().phrase(" with '{} URL'", ""))
-        return claims.fetch()
+        fetched = claims.fetch()
+        return replace(fetched, late=list(find_late_claims(claims.store.load(), views.cards)))

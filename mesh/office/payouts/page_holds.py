@@ -1,17 +1,19 @@
-"""What the office tells the guest page about claims that it holds back (docs/spec/claims.md).
+"""What the office tells the guest page about the claims that it holds back, enters or decides (docs/spec/claims.md).
 
 The page can open no claim and knows no imported one, so only the office can tell whether a claim will be paid.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from mesh.core.codec import Value, decode_array, encode
+from mesh.errors import PeerError
 from mesh.limits import GUEST_REQUEST_BYTES_MAX
 from mesh.office.payouts.holds import ClaimHold
+from mesh.office.payouts.payee import account_ending
 from mesh.office.payouts.planning import Plan
-from mesh.office.payouts.selection import StoredClaim
+from mesh.office.payouts.selection import Decision, StoredClaim
 
 _ABOUT_CLAIMS: Final = frozenset(
     {ClaimHold.COMPETING, ClaimHold.LOST_WRISTBAND, ClaimHold.NAME_NOT_LATIN, ClaimHold.INVALID_ACCOUNT}
@@ -25,8 +27,22 @@ class PageHold(NamedTuple):
     """The time of the wristband's newest claim from the page, among those that the office had."""
 
 
-def encode_holds(plan: Plan, claims: Iterable[StoredClaim]) -> dict[bytes, bytes]:
-    """Return the holds by wristband id. Until a run can be signed, those about balances are likely to pass."""
+class OfficeClaim(NamedTuple):
+    """A claim that the office has entered or decided."""
+
+    id: bytes
+    original: bytes
+    time_ms: int
+    account_ending: str
+    """Empty for a donation."""
+    decision: Decision | None
+
+
+def encode_holds(plan: Plan, claims: Sequence[StoredClaim]) -> dict[bytes, bytes]:
+    """Return the holds by wristband id, and each `OfficeClaim` by the ids of its wristband and itself.
+
+    Until a run can be signed, the holds about balances are likely to pass, and are left out.
+    """
     claimed_ms, holds = defaultdict[bytes, int](int), defaultdict[bytes, list[Value]](list)
     for claim in (stored.claim for stored in claims if stored.from_page):
         claimed_ms[claim.wristband] = max(claimed_ms[claim.wristband], claim.time_ms)
@@ -34,7 +50,22 @@ def encode_holds(plan: Plan, claims: Iterable[StoredClaim]) -> dict[bytes, bytes
         for reason in (reason for reason in one.reasons if reason in _ABOUT_CLAIMS or not plan.obstacles):
             if reason is not ClaimHold.RETURNED:  # The page finds this in the ledger, and asks for a new claim.
                 holds[one.wristband].append([reason.value, one.amount_minor, claimed_ms[one.wristband]])
-    return {wristband: encode(rows) for wristband, rows in holds.items()}
+    listed = {wristband: encode(rows) for wristband, rows in holds.items()}
+    for stored in claims:
+        if stored.decision or not stored.from_page:
+            claim, decision = stored.claim, stored.decision and stored.decision.value
+            row: list[Value] = [claim.original, claim.time_ms, account_ending(claim.payee), decision]
+            listed[claim.wristband + claim.id] = encode(row)
+    return listed
+
+
+def decode_office_claim(claim_id: bytes, data: bytes) -> OfficeClaim:
+    """Raises `PeerError`."""
+    match decode_array(data, bytes_max=GUEST_REQUEST_BYTES_MAX):
+        case [bytes(original), int(time_ms), str(ending), "chosen" | "rejected" | None as decision, *_]:
+            return OfficeClaim(claim_id, original, time_ms, ending, None if decision is None else Decision(decision))
+        case _:
+            raise PeerError("the office has sent a malformed claim")
 
 
 def decode_holds(data: bytes) -> list[PageHold]:

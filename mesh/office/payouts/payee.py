@@ -172,6 +172,12 @@ def mask_account(account: str) -> str:
     return f"...{account[-4:]}"
 
 
+def account_ending(payee: Payee | None) -> str:
+    """Return what the guest page may store and show of an account: four characters, but at most half of them."""
+    number = "" if payee is None else _compact(payee.account)
+    return number[-min(4, len(number) // 2) :]
+
+
 def format_iban(account: str) -> str:
     """Group an IBAN's characters in fours. Any other account number keeps its own separators."""
     if not _IBAN_START.match(account):

@@ -17,6 +17,7 @@ from mesh.messages import join
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.debits import Debit
 from mesh.office.payouts.holds import HeldBack
+from mesh.office.payouts.late_claims import LateClaim
 from mesh.office.payouts.planning import Plan, event_config, signing_obstacle
 from mesh.office.payouts.release import BankFiles, Exporter
 from mesh.office.payouts.returns import Outcome, Return, Returns, match_returns
@@ -69,6 +70,8 @@ class Export:
     """The payouts that this export cancelled. Their claims can be paid in a later run."""
     is_repeat: bool
     """True if the run was already released, so that the bank may have the files."""
+    late: Sequence[LateClaim] = ()
+    """The claims that came after an earlier export, which the files therefore ignore."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +146,8 @@ def _draft_export(holdings: Holdings, run: Run, exporter: Exporter) -> _Draft | 
     if run.releases:
         if missing := exporter.draft_missing_parts(views, run):
             return _Draft(run.id, _releases(missing), (), is_release=True)
-        return Export(run, event_config(views).currency, exporter.files(views, run), (), is_repeat=True)
+        files, late = exporter.files(views, run), exporter.late_claims(views, run)
+        return Export(run, event_config(views).currency, files, (), is_repeat=True, late=late)
     _require_pending(run)
     payable, left_out = exporter.review(holdings, run)
     releases = exporter.draft_release(views, run, payable) if payable else []

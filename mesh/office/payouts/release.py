@@ -15,6 +15,7 @@ from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.first_terms import as_released
 from mesh.office.payouts.holds import ClaimHold, HeldBack, Reason, awaits_owner, payee_holds
+from mesh.office.payouts.late_claims import LateClaim, find_late_claims
 from mesh.office.payouts.payee import Payee
 from mesh.office.payouts.payer import Payer, require_complete
 from mesh.office.payouts.planning import event_config
@@ -130,6 +131,10 @@ class Exporter:
             else:
                 payable.append(payout)
         return payable, left_out
+
+    def late_claims(self, views: DeviceViews, run: Run) -> list[LateClaim]:
+        claims = (stored for payout in run.payouts for stored in self._by_wristband.get(payout.body.card, ()))
+        return [late for late in find_late_claims(claims, views.cards) if late.payout.body.run == run.id]
 
     def _claim_holds(self, views: DeviceViews, payout: SignedPayout) -> Iterator[ClaimHold]:
         if self._has_claim_ended(views, payout):

@@ -1,5 +1,8 @@
 """Signing in, the limit on attempts, and what the public server must not reveal."""
 
+import re
+from dataclasses import replace
+
 import pytest
 from click.testing import CliRunner
 
@@ -35,7 +38,13 @@ def test_wrong_code_and_unknown_wristband_get_one_answer(event, guest):
         {"number": "' OR 1=1 --\0", "code": "é" * 10},
         {f"field{number}": "" for number in range(100)},
     ]
-    first, *others = (guest.post(form).response for form in forms)
+
+    def answer_without_what_was_typed(form):
+        response = guest.post(form).response
+        assert guest.page.forms["sign-in"] == {name: form.get(name, "") for name in ("number", "code")}
+        return replace(response, body=re.sub(b' value="[^"]*"', b"", response.body))
+
+    first, *others = map(answer_without_what_was_typed, forms)
     assert first.status == 403 and others == [first] * len(others)
 
 
@@ -170,6 +179,15 @@ def test_printed_code_is_subject_to_the_limit_and_never_counts(event, guest):
     statuses = [guest.post({"code": "AAAAAAAAAAAAAAAAAA"}).status for _ in range(FAILURES_IN_A_BURST + 1)]
     assert statuses == [403] * (FAILURES_IN_A_BURST - 1) + [429] * 2, "the wrong number has counted too"
     assert guest.post({"code": "K7M2XW4Q9B"}).status == 429
+
+
+def test_refused_code_stays_in_the_form_where_it_was_typed(event, guest):
+    event.site.store.add_to_list("codes", "1", [(b"digest", b"wristband")], is_last=True)
+    typed = {"number": '"><b>', "code": "K7M2"}
+    for _ in range(FAILURES_IN_A_BURST // 2 + 1):
+        assert guest.post(typed).forms == {"printed": {"code": ""}, "sign-in": typed}
+        assert guest.post({"code": "K7M2"}).forms == {"printed": {"code": "K7M2"}, "sign-in": dict.fromkeys(typed, "")}
+    assert guest.page.status == 429
 
 
 def test_link_with_an_encoded_fragment_is_redirected(guest):

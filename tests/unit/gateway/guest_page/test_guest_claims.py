@@ -10,11 +10,12 @@ from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.guest_page import GuestPageClient, GuestPageError, claim_key
 from mesh.office.payouts.holds import REASON_TEXTS, HeldBack
 from mesh.office.payouts.page_holds import encode_holds
-from mesh.office.payouts.payee import Payee
+from mesh.office.payouts.payee import Payee, account_ending
 from mesh.office.payouts.planning import Plan
 from mesh.office.payouts.selection import StoredClaim
 from mesh.payments.entries.bank_payout import ReversalReason
 from mesh.shell.identity.authority import create_authority
+from tests.support.factory import Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
 from tests.support.wording import ClaimStatus
 
@@ -129,6 +130,49 @@ def test_correction_that_came_too_late_is_reported(event, guest):
     guest.claim(IBAN)
     event.pay(event.claims()[0], 3700)
     assert "Your latest claim was not used" in guest.sign_in().text
+
+
+@pytest.mark.parametrize("steps_before", [0, 1, 2])
+def test_correction_is_kept_whenever_the_run_is_signed(event, guest, steps_before):
+    guest.claim(OTHER_IBAN)
+    steps = [("claim", {"name": "Ada", "account": IBAN}), ("confirm", {"step": "edit"}), ("claim", {})]
+    for index, (form, fields) in enumerate(steps):
+        if index == steps_before:
+            event.pay(event.claims()[0], 3700)
+        guest.submit(form, **fields)
+    page = guest.submit("confirm", step="confirm")
+    assert "It came too late: EUR 37.00" in page.text and "now. Organiser: help@example.org" in page.text
+    assert "Being paid" not in page.text, "the export will leave it out"
+    assert [claim.payee.account for claim in without_corrected(event.claims())] == [IBAN]
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_first_claim_for_a_balance_that_has_gone_is_refused_aloud(event, guest, is_replaced):
+    guest.sign_in()
+    guest.submit("claim", name="Ada", account=IBAN)
+    if is_replaced:
+        Wristband(event.venue, 2).reissue(event.till, event.band, 3700)
+    else:
+        event.band.sell(event.bar, 3700)
+    event.upload()
+    page = guest.submit("confirm", step="confirm")
+    assert "Your claim was not sent" in page.text and "organiser. Organiser: help@example.org" in page.text
+    assert event.claims() == []
+
+
+def test_account_is_named_to_its_sender_and_once_paid_to_all_but_a_finder(event, guest):
+    assert "ends in 3000" in guest.claim().text and "ends in" not in Guest(event).sign_in().text
+    event.release(event.pay(event.claims()[0], 3700))
+    assert "ends in 3000" in Guest(event).sign_in().text
+    event.band.top_up(event.till, 500)
+    Wristband(event.venue, 2).reissue(event.till, event.band, 500)
+    event.upload()
+    assert "ends in 3000" in guest.sign_in().text and "ends in" not in Guest(event).sign_in().text
+
+
+@pytest.mark.parametrize(("account", "ending"), [(IBAN, "3000"), ("12-345/678-9", "6789"), ("1234", "34")])
+def test_ending_is_never_the_whole_account(account, ending):
+    assert account_ending(Payee("Ada", account)) == ending
 
 
 def test_donation(event, guest):
