@@ -78,9 +78,8 @@ def test_upgrade_removes_the_copies_of_earlier_releases(venue, opens_office):
 def test_killed_backup_leaves_no_key_and_the_next_removes_the_rest(venue, tmp_path):
     (stick := tmp_path / "stick").mkdir()
     (venue / "exports").mkdir()
-    (venue / "manager/padding").write_bytes(
-        random.Random(1).randbytes(1_000_000)
-    )  # Enough to reach the stick before the kill.
+    # Enough to reach the stick before the kill.
+    (venue / "manager/padding").write_bytes(random.Random(1).randbytes(1_000_000))
     command = ("venue", "backup", "--venue", venue, "--no-ledger")
     killed = subprocess.run(
         [sys.executable, "-c", KILLED_BACKUP, *command, stick / "sunday.age"], cwd=TREE, timeout=DEADLINE_S, check=False
