@@ -66,13 +66,15 @@ def find_default_ledger(venue: Path) -> Path | None:
     return None
 
 
-def find_ledger_directory(venue: Path, given: Path | None) -> Path:
-    """Check `given`, or else find the event's only settlement service on this computer. Raises `Refusal`."""
+def find_ledger_directory(venue: Path, given: Path | None) -> Path | None:
+    """Check `given`, or else find the event's only ledger on this computer, unless it has none. Raises `Refusal`."""
     require_no_move(venue)
     if given is None and keeps_ledger(venue):
         return (venue / LEDGER_DIRECTORY).resolve()
     devices = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
     services = [device for device in devices if Role.SETTLEMENT in device.roles]
+    if not services and given is None:
+        return None
     parents = (venue, venue.resolve().parent, Path(), _SYSTEM_DEVICES)
     nearby = (path for parent in parents for path in parent.glob("*/"))
     found = set()

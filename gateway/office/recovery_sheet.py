@@ -27,7 +27,7 @@ class RecoverySheet:
             yield "To restore, run: tapmesh venue restore FILE DIRECTORY"
         else:
             yield "To restore, start tapmesh office on another computer, and choose the backup on its first page."
-        yield "To open a backup elsewhere, put the key into key.txt without spaces, and run: age -d -i key.txt FILE"
+        yield "Without tapmesh, put the key into key.txt without spaces, and run: age -d -i key.txt FILE | tar -xz"
 
     @property
     def svg(self) -> str:

@@ -31,16 +31,18 @@ def backup_command(file: Path, venue: Path, ledger_dir: Path | None, *, no_ledge
 
     if ledger_dir and no_ledger:
         raise click.UsageError("give either --ledger-dir or --no-ledger")
-    stall = stall_of(venue)
-    ledger = None if no_ledger or (stall and not ledger_dir) else backup.find_ledger_directory(venue, ledger_dir)
+    ledger = None if no_ledger else backup.find_ledger_directory(venue, ledger_dir)
     backup.save_backup(venue, ledger, file)
     if not backup_status.is_sheet_confirmed(venue):
         raise LocalError(
             f"{file} was written, but does not count as a backup yet: only the recovery key opens it, and you have not "
             f"confirmed that you have that on paper. Run: {_key_command(venue)}"
         )
-    contents = "but not the ledger" if ledger is None else f"and the ledger in {ledger}"
-    echo("Backed up the stall with its sales." if stall else f"Backed up the office with its claims, {contents}.")
+    if stall_of(venue):
+        echo("Backed up the stall with its sales.")
+    else:
+        contents = "but no ledger" if ledger is None else f"and the ledger in {ledger}"
+        echo(f"Backed up the office with its claims, {contents}.")
     echo("The file is encrypted. Keep it away from this computer, and apart from the sheet with the recovery key.")
 
 

@@ -10,7 +10,7 @@ from gateway.guest_page.claim_store import CLAIMS_FILE, ClaimStore, StoredClaim
 
 @pytest.mark.full
 def test_erasing_leaves_nothing_where_sqlite_has_moved_rows_between_pages(tmp_path):
-    rng = Random(1)
+    rng = Random(6)
     sealed = {rng.randbytes(16): rng.randbytes(rng.randint(100, 200)) for _ in range(2000)}
     with closing(ClaimStore(tmp_path, bytes(32))) as store:
         for claim_id, data in sealed.items():

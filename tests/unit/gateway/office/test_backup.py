@@ -22,13 +22,15 @@ OVERDUE = "No backup has been confirmed since a night was archived."
 
 
 def test_backup_restores_the_sales_the_claims_and_the_ledger(tmp_path):
-    file, new = tmp_path / "all.age", tmp_path / "new"
+    file, new, far = tmp_path / "all.age", tmp_path / "new", tmp_path / "another/computer"
+    far.parent.mkdir()
     with GuestEvent(tmp_path, create_office(tmp_path / "event")) as event:
         desk, command = Desk(event), ("venue", "backup", file, "--venue", event.office)
         desk.receive_logs()
         desk.import_rows(f"Ann,{IBAN}")
+        tapmesh("venue", "enrol", "Laptop", "--role=settlement", "--venue", event.office, "--device", far)
         assert "--no-ledger" in unwrap(tapmesh(*command, code=2)) and not file.exists()
-        tapmesh("venue", "enrol", "Laptop", "--role=settlement", "--venue", event.office, "--device", new)
+        far.rename(new)
         shutil.copytree(new, tmp_path / "ledger", dirs_exist_ok=True)
         assert "several ledgers" in unwrap(tapmesh(*command, code=2))
         shutil.rmtree(new)

@@ -25,8 +25,10 @@ from mesh.errors import TapmeshError
 from mesh.limits import BACKUP_BYTES_MAX, BACKUP_UNPACKED_BYTES_MAX
 from mesh.office.hosted import HostedState, read_hosted_state
 from mesh.office.venue import enrol_locally
+from mesh.payments.formats.currencies import known_currency
 from mesh.shell.system.lock import is_locked, try_locking
 from mesh.web import http as web
+from reader.program.stall import make_stall
 from tests.support.backups import decrypt, key_end, make_backup, recovery_key
 from tests.support.devices.joining import make_event
 from tests.support.night.closing import tapmesh
@@ -177,6 +179,23 @@ def test_no_key_is_on_disk_during_the_long_steps(backup, venue, monkeypatch):
     )
     restore_event(io.BytesIO(backup), venue, pytest.fail)
     assert sizes == [0] * len(list(venue.rglob("*.key"))) != []
+
+
+def test_stall_is_restored_by_command_with_its_register_but_not_on_the_first_page(tmp_path, venue):
+    trio.run(make_stall, stall := tmp_path / "crepes", "Marie", known_currency("EUR"), ())
+    key, own = recovery_key(stall / "office"), (stall / "device.pem").read_bytes()
+    tapmesh("venue", "recovery-key", "--venue", stall, "--confirm", key)
+    assert "Backed up the stall" in tapmesh("venue", "backup", tmp_path / "new.age", "--venue", stall / "office")
+    with tarfile.open(tmp_path / "old.tar.gz", "w:gz") as archive:
+        archive.add(stall, "crepes")
+
+    with running_office(venue) as browser:
+        assert "backup of a stall" in upload(browser, (tmp_path / "new.age").read_bytes(), key=key).text
+    assert not list(venue.parent.iterdir())
+    for name in ("new.age", "old.tar.gz"):
+        restored = venue.with_name(name)
+        assert "tapmesh stall open" in tapmesh("venue", "restore", tmp_path / name, restored, "--key", key)
+        assert (restored / "device.pem").read_bytes() == own and recovery_key(restored / "office") == key
 
 
 def test_remains_of_a_killed_restore_are_removed_but_not_those_of_a_running_one(backup, venue):
