@@ -164,8 +164,6 @@ class ClaimStore:
             listed = f"name = ? AND substr(key, -{CLAIM_ID_BYTES}) IN ({','.join('?' * len(ids))})"
             if self._query(f"DELETE FROM list_row WHERE {listed} RETURNING 1", HOLDS, *ids):
                 self._query("DELETE FROM list WHERE name = ?", HOLDS)
-        # Even with `secure_delete`, a page keeps stale bytes of the rows that SQLite has moved to another page.
-        self._query("VACUUM")
         return count
 
     def find_erased(self, ids: Iterable[bytes]) -> list[bytes]:
