@@ -19,7 +19,13 @@ from gateway.settlement.api.metrics import SettlementMetrics
 from gateway.settlement.api.server import listen, require_settlement, serve
 from gateway.settlement.api.service import SettlementService, UploadSummary
 from gateway.settlement.api.shop import ShopApi, read_shop_secrets
-from gateway.settlement.api.status import MAY_SLEEP, ActiveService, ServiceState, serve_status
+from gateway.settlement.api.status import (
+    MAY_SLEEP,
+    MAY_SLEEP_WITH_SCREEN_OFF,
+    ActiveService,
+    ServiceState,
+    serve_status,
+)
 from gateway.settlement.checkpoint import keep_checkpoint
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.opening import locate_ledger
@@ -32,7 +38,7 @@ from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.runtime import first_error
-from mesh.shell.system.sleep import prevent_sleep
+from mesh.shell.system.sleep import may_sleep_with_screen_off, prevent_sleep
 
 _RETRY_S: Final = 1.0
 """The pause after stepping down. It lets a healthy standby take the lease first."""
@@ -109,9 +115,15 @@ async def serve_ledger(
 
 async def _keep_awake(events: ServiceEvents) -> None:
     """Only the ledger renews offline limits, so guests would be declined while its computer sleeps."""
+
+    def warn(alert: Alert) -> None:
+        events.state.sleep_alert = alert
+        events.on_may_sleep(f"{alert.text}: {alert.todo}")
+
+    if may_sleep_with_screen_off():
+        warn(MAY_SLEEP_WITH_SCREEN_OFF)
     await prevent_sleep()
-    events.state.may_sleep = True
-    events.on_may_sleep(f"{MAY_SLEEP.text}: {MAY_SLEEP.todo}")
+    warn(MAY_SLEEP)
 
 
 @dataclass(frozen=True, slots=True)

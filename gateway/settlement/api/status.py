@@ -30,6 +30,11 @@ MAY_SLEEP: Final = Alert(
     "this computer could not be kept awake, and the ledger stops while it sleeps",
     "switch off automatic sleep in its power settings",
 )
+MAY_SLEEP_WITH_SCREEN_OFF: Final = Alert(
+    MAY_SLEEP.code,
+    "Windows may put this computer to sleep once its screen is off or locked, and the ledger stops while it sleeps",
+    "do not lock it, and set its screen and sleep timeouts to Never",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +55,7 @@ class ServiceState:
     """Why `active` is None."""
     activations: int = 0
     """The number of times that this process has become active."""
-    may_sleep: bool = False
+    sleep_alert: Alert | None = None
 
 
 async def serve_status(
@@ -77,7 +82,7 @@ async def serve_status(
 
 async def describe_process(state: ServiceState, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
     """Return the `settlement` field and the warnings of a running service."""
-    reason, alerts = state.standby_reason, [MAY_SLEEP] if state.may_sleep else []
+    reason, alerts = state.standby_reason, [state.sleep_alert] if state.sleep_alert else []
     if (active := state.active) is not None:
         try:
             ledger, problems = await active.service.read(lambda store: _summarise(store, certificate))

@@ -1,4 +1,4 @@
-"""Keep the computer from going to sleep by itself. Its screen may still turn off and lock.
+"""Keep the computer from going to sleep by itself. Except on Windows, its screen may still turn off and lock.
 
 No program can keep a laptop awake once its lid is closed, or its battery is empty.
 """
@@ -19,6 +19,11 @@ _DISPLAY_MANAGER: Final = Path("/etc/systemd/system/display-manager.service")
 _SLEEP_STATES: Final = Path("/sys/power/state")
 
 
+def may_sleep_with_screen_off() -> bool:
+    """Windows laptops with Modern Standby are reported to sleep once the screen is off, despite an accepted request."""
+    return sys.platform == "win32" and not any(map(os.environ.get, LEAVE_SLEEP_ALONE))
+
+
 async def prevent_sleep() -> None:
     """Keep the computer awake until cancelled. Return only if that fails, and it may therefore go to sleep."""
     released = threading.Event()
@@ -35,7 +40,8 @@ def _inhibit_until(released: threading.Event) -> None:
     """Return at once if the system refuses. wakepy blocks, and must be entered and left in the same thread."""
     from wakepy import keep  # noqa: PLC0415 - no program waits for this import
 
-    with keep.running(on_fail="pass") as mode:
+    keep_awake = keep.presenting if may_sleep_with_screen_off() else keep.running
+    with keep_awake(on_fail="pass") as mode:
         if mode.active:
             released.wait()
 

@@ -1,8 +1,13 @@
 """Which computers are told that they may go to sleep."""
 
+from contextlib import nullcontext
+from types import SimpleNamespace
+
 import pytest
 import trio
+import wakepy
 
+from gateway.settlement.api import app
 from mesh.shell.system import sleep
 
 
@@ -34,3 +39,24 @@ async def test_only_a_computer_that_sleeps_by_itself_is_warned(
         await sleep.prevent_sleep()
 
     assert silence.cancelled_caught != is_warned
+
+
+@pytest.mark.parametrize(("platform", "mode"), [("win32", "presenting"), ("darwin", "running")])
+async def test_only_windows_keeps_the_screen_on_and_warns_although_the_request_succeeds(monkeypatch, platform, mode):
+    requested, warnings, token = trio.Event(), [], trio.lowlevel.current_trio_token()
+
+    def accept(**options):
+        token.run_sync_soon(requested.set)
+        return nullcontext(SimpleNamespace(active=True))
+
+    monkeypatch.setattr(wakepy, "keep", SimpleNamespace(**{mode: accept}))
+    monkeypatch.setattr(sleep, "sys", SimpleNamespace(platform=platform))
+    for name in sleep.LEAVE_SLEEP_ALONE:
+        monkeypatch.delenv(name)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(app._keep_awake, app.ServiceEvents(on_may_sleep=warnings.append))
+        await requested.wait()
+        nursery.cancel_scope.cancel()
+
+    assert ["screen is off or locked" in text for text in warnings] == [True] * (platform == "win32")
