@@ -17,8 +17,11 @@ from gateway.settlement.api.server import AddressTaken, listen
 from gateway.settlement.api.shop import listen_for_shop
 from gateway.settlement.api.status import describe_process
 from gateway.settlement.opening import locate_ledger
+from gateway.takeover import stop_if_superseded
 from gateway.upstreams.settlement import SettlementAddress
 from mesh.payments.service.program import Program
+from mesh.shell.identity.keys import LINK_KEY_FILE
+from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.log_levels import Level
 
@@ -56,11 +59,13 @@ async def run_own_ledger(
     program.device.settlement = partial(describe_process, events.state, identity.certificate)
     metrics = SettlementMetrics(program.monitor, events.state, identity.certificate, store.kind, in_gateway=True)
     shop = None if shop_port is None else partial(listen_for_shop, shop_port, identity.directory, program.output)
+    is_in_office = detect_origin(identity.directory / LINK_KEY_FILE) is AuthorityOrigin.HERE
     options = ServiceOptions(
         new_epoch=new_epoch,
         listen_for_shop=shop,
         mdns=program.options.mdns and program.options.network,
         interface=program.options.interface,
+        guard=partial(stop_if_superseded, program.device) if is_in_office else None,
     )
     store.add_collectors(program.monitor)
     async with trio.open_nursery() as nursery:

@@ -11,8 +11,12 @@ from gateway.forwarding.plan import LOOPBACK
 from gateway.office.child import run_child, wait_until_unlocked
 from gateway.office.progress import describe_failure
 from mesh.errors import TapmeshError
-from mesh.office.hosted import LEDGER_DIRECTORY, REGISTER_DIRECTORY, HostedState, read_hosted_state
+from mesh.office.hosted import LEDGER_DIRECTORY, REGISTER_DIRECTORY, SUPERSEDED_FILE, HostedState, read_hosted_state
+from mesh.payments.service.entry_loader import load_entries
 from mesh.payments.service.laptop import has_had_reader, register_options
+from mesh.payments.storage.stores import STORE_FILES
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.net.network import Endpoint, NetworkSettings
 
 SCREEN_PORT: Final = 7479
@@ -49,6 +53,10 @@ class HostedProgram:
         except TapmeshError as error:
             self.failure = describe_failure(error)
             return HostedState.DAMAGED
+
+    @property
+    def is_superseded(self) -> bool:
+        return (self.directory / SUPERSEDED_FILE).exists()
 
     def observe(self, event: dict[str, Any]) -> None:
         self._check_for_reader()
@@ -91,6 +99,7 @@ class Hosting:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._supervise, self.ledger, self._ledger_command)
             nursery.start_soon(self._supervise, self.register, self._register_command)
+            nursery.start_soon(self._rescue_sales)
 
     async def _supervise(self, program: HostedProgram, command: Callable[[], Awaitable[list[str]]]) -> NoReturn:
         while True:
@@ -99,7 +108,23 @@ class Hosting:
                 nursery.start_soon(self._keep_running, program, command)
                 await _wait_until(lambda: program.state is not HostedState.ENABLED)
                 nursery.cancel_scope.cancel()
-            program.port = None
+            program.port = program.failure = None
+
+    async def _rescue_sales(self) -> NoReturn:
+        """A register that was replaced on another computer no longer runs, so the office sends on what only it has."""
+        register = self.register
+        while True:
+            await _wait_until(lambda: register.state is HostedState.REMOVED)
+            await wait_until_unlocked(register.directory)
+            manager = register.directory.with_name(MANAGER_DIRECTORY)
+            try:
+                await trio.to_thread.run_sync(copy_entries, register.directory, manager)
+            except (TapmeshError, OSError) as error:
+                register.failure = describe_failure(error)
+                await trio.sleep(RESTART_S)
+            else:
+                register.failure = None
+                await _wait_until(lambda: register.state is not HostedState.REMOVED)
 
     async def _keep_running(self, program: HostedProgram, command: Callable[[], Awaitable[list[str]]]) -> NoReturn:
         while True:
@@ -134,6 +159,12 @@ class Hosting:
     def _addresses(self, program: HostedProgram) -> tuple[Endpoint, ...]:
         port = program.port
         return (Endpoint(self._interface or LOOPBACK, port),) if port else ()
+
+
+def copy_entries(source: Path, target: Path) -> None:
+    """Give one device of this computer the entries of another. Blocks."""
+    files = [source / name for name in STORE_FILES if (source / name).exists()]
+    trio.run(load_entries, files, target, read_device_certificates(target)[0], lambda done, total: None)
 
 
 async def _wait_until(condition: Callable[[], object]) -> None:

@@ -4,14 +4,17 @@
 
     DIR/ledger, DIR/register
     DIR/*/here/NAME        the device may run here; void in a copy (mesh.shell.identity.restore_detection)
+    DIR/ledger/superseded  a copy was resumed on another computer, so this one counts as the copy until it is resumed
     DIR/ledger/disabled    its move to a server has begun, so no program opens it again
     DIR/ledger/moved       that server has stored it
 """
 
+import re
 from enum import StrEnum, auto
 from pathlib import Path
 from typing import Final
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.identity.keys import LINK_KEY_FILE, read_device_certificates
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
@@ -21,6 +24,7 @@ REGISTER_DIRECTORY: Final = "register"
 REGISTER_NAME: Final = "Office register"
 DISABLED_FILE: Final = "disabled"
 MOVED_FILE: Final = "moved"
+SUPERSEDED_FILE: Final = "superseded"
 
 
 class HostedState(StrEnum):
@@ -44,7 +48,14 @@ def read_hosted_state(directory: Path) -> HostedState:
         return HostedState.MOVING
     if open_authority(directory.parent / AUTHORITY_DIRECTORY).is_released(read_device_certificates(directory)[1]):
         return HostedState.REMOVED
-    return HostedState.ENABLED if origin is AuthorityOrigin.HERE else HostedState.COPIED
+    if origin is AuthorityOrigin.COPY or (directory / SUPERSEDED_FILE).exists():
+        return HostedState.COPIED
+    return HostedState.ENABLED
+
+
+def is_office_register(device: DeviceCertificate) -> bool:
+    """Return True if the device has a name that an office gives to the register on its own computer."""
+    return re.fullmatch(rf"{REGISTER_NAME}( \d+)?", device.name) is not None
 
 
 def keeps_ledger(venue: Path) -> bool:

@@ -35,6 +35,7 @@ from gateway.settlement.storage.store import ActiveLedger, LedgerStore
 from gateway.upstreams.announcements import announce_ledger
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.monitoring.monitor import Monitor
+from mesh.shell.system.alerts import Alert
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.runtime import first_error
@@ -69,6 +70,8 @@ class ServiceOptions:
     mdns: bool = False
     """Announce the service, on `interface` or wherever it listens."""
     interface: str | None = None
+    guard: Callable[..., Awaitable[NoReturn]] | None = None
+    """For a ledger that yields to its copies: a task that gets it, starts before it is served, and raises to end it."""
 
 
 async def run_settlement(
@@ -100,7 +103,7 @@ async def serve_ledger(
     try:
         if options.listen_for_shop is not None:
             shop_secrets, shop_listeners = read_shop_secrets(identity.directory), await options.listen_for_shop()
-        process = _Process(identity, store, events, metrics, listeners, shop_listeners, shop_secrets)
+        process = _Process(identity, store, events, metrics, listeners, shop_listeners, shop_secrets, options.guard)
         async with trio.open_nursery() as nursery:
             bound = [listener.socket.getsockname()[:2] for listener in listeners if options.mdns]
             for port in {port for _, port in bound}:
@@ -135,6 +138,7 @@ class _Process:
     listeners: Sequence[trio.SocketListener]
     shop_listeners: Sequence[trio.SocketListener]
     shop_secrets: list[bytes]
+    guard: Callable[..., Awaitable[NoReturn]] | None
 
     @property
     def _port(self) -> int:
@@ -186,9 +190,12 @@ class _Process:
             ledger_report=LedgerReporter(identity.directory).report,
             on_upload=self._on_upload,
             check_lease=held.check_lease,
+            yields_to_copies=self.guard is not None,
         )
         try:
             async with trio.open_nursery() as nursery:
+                if self.guard is not None:
+                    await nursery.start(self.guard, held.ledger)
                 count_entries = partial(service.read, VenueLedger.count_entries)
                 nursery.start_soon(keep_checkpoint, identity.directory, count_entries, events.report)
                 nursery.start_soon(self.metrics.backends.keep_fresh, identity.directory, events.report)

@@ -96,6 +96,7 @@ class SettlementService:
         ledger_report: Callable[[], Awaitable[bytes]] | None = None,
         on_upload: Callable[[UploadSummary], None] = lambda summary: None,
         check_lease: Callable[[], None] = lambda: None,
+        yields_to_copies: bool = False,
     ) -> None:
         """`marks` is the fiscal agent's acknowledgement store. `on_upload` is called after each upload's commit.
 
@@ -106,7 +107,7 @@ class SettlementService:
         self._ledger = ledger
         self._certificate = certificate
         self._signer = signer
-        self._epochs = SuccessionHandler(ledger, certificate)
+        self._epochs = SuccessionHandler(ledger, certificate, yields_to_copies=yields_to_copies)
         self._instance = secrets.token_bytes(download_api.INSTANCE_BYTES)
         self._limiter = trio.CapacityLimiter(1)
         self._acks_limiter = trio.CapacityLimiter(1)
