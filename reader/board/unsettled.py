@@ -187,7 +187,7 @@ def _open_business(directory: Path) -> Iterator[Obstacle]:
                 "points first, then add --force"
             )
         yield Obstacle(f"It has {format_count(len(unfinished), 'unfinished tap')}", remedy)
-    if order is not None:
+    if order is not None and not order.is_aborted:
         yield Obstacle("It has an unfinished order", "Complete or cancel it on the register")
     if read_register_state(rows).is_open:
         yield Obstacle("Its cash drawer is open", "On the register, touch More, Cash drawer, Count and close")

@@ -26,6 +26,7 @@ from reader.orders.operations import (
     operation_info,
 )
 from reader.payments.abilities import ALL_ABILITIES, Abilities
+from reader.payments.top_ups import RETURN_CASH, is_paid_in_cash
 from reader.tap import events
 from reader.tap.events import Amber, Balance, CommandRejected, Green, PreviousOrder, Red, Screen, TapNotice
 from reader.wristbands.authorisation import DeclineReason
@@ -67,15 +68,17 @@ def format_line(screen: Screen, currency: Currency, abilities: Abilities = ALL_A
 def _balance_text(screen: Green, currency: Currency) -> str:
     intent = screen.intent
     number = f"  (wristband {wristband_number(intent.card)})" if intent.operation in SHOWS_NUMBER else ""
-    notes = filter(None, (*remainder_notes(screen, currency), screen.warning))
+    unsynced = payment_text.sync_text(intent.order, currency)
+    notes = filter(None, (*remainder_notes(screen, currency), unsynced, screen.warning))
     return "  ".join([f"balance {currency.format(screen.balance_minor)}{number}", *notes])
 
 
 def remainder_notes(screen: Green, currency: Currency) -> list[str]:
-    """Say why a payout has left a balance."""
+    """Say why a payout has left a balance, or that the chip shows less than the account."""
     notes = (
         (_("{amount} stays as a crew allowance."), screen.remainder.allowance_minor),
         (_("Up to {amount} more can be paid out after a sync."), screen.remainder.unsynced_minor),
+        (_("The wristband shows {amount} too little: a till can sync it."), screen.remainder.shortfall_minor),
     )
     return [note.format(amount=currency.format(minor)) for note, minor in notes if minor]
 
@@ -182,9 +185,14 @@ def _tap_notice_text(screen: Amber, currency: Currency, abilities: Abilities) ->
         variant = sentences(prompt, prompts.uncovered_rest(basket, currency, abilities))
     if notice is TapNotice.CANCELLED and screen.is_paid_by_card:
         text = _("{order} cancelled. The card was charged: refund it on the card terminal.").format(order=order)
+    elif notice is TapNotice.CANCELLED and screen.order is not None and not screen.previous.unfinished:
+        text = _("{order} cancelled.").format(order=order)
     hands_back = notice is TapNotice.CANCELLED and not screen.is_paid_by_card
+    is_unpaid = notice in {TapNotice.CANCELLED, TapNotice.WAITED_TOO_LONG} and screen.previous.unfinished is None
+    may_have_cash = screen.basket is not None and is_paid_in_cash(screen.basket) and not screen.basket.asks_method
     return sentences(
         variant or text,
+        RETURN_CASH if is_unpaid and may_have_cash else "",
         payment_text.hand_back_text(screen.order, currency) if hands_back else "",
         payment_text.cash_text(screen.cash_minor, currency) if notice in _ROUNDED_NOTICES else "",
         previous_order_text(previous, currency, is_replaced=notice is TapNotice.ARMED),

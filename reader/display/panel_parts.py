@@ -45,6 +45,7 @@ class Choice(StrEnum):
     REISSUE = "reissue"
     VOID = "void"
     CANCEL = "cancel"
+    ABANDON = "abandon"
     SERVED = "served"
     NOT_SERVED = "not-served"
     CHARGED = "charged"
@@ -118,6 +119,8 @@ class Panel:
     """A preformatted, already translated receipt, which fills the screen so that the guest can photograph it."""
     breakdown: tuple[tuple[str, str], ...] = ()
     """The labelled parts of `amount`, without the currency."""
+    abandon_label: str = ""
+    """What the choice `abandon` would do, with the amount."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,8 +33,10 @@ from reader.display.panel_parts import Choice, Light, Panel, Sound, order_choice
 from reader.messages import NOT_CHARGED, Situation
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.operations import BALANCE_SYNC, CREDIT, CREW_ALLOWANCE, PAYS_GUEST, SHOWS_NUMBER, TOP_UP_VOID
+from reader.orders.order import CheckoutOrder
 from reader.payments.abilities import ALL_ABILITIES, Abilities
-from reader.payments.table import payment_choices
+from reader.payments.table import HANDLERS, payment_choices
+from reader.tap.cancellation import is_started_refund
 from reader.tap.events import Amber, Balance, CommandRejected, Green, OrderSettled, Red, Screen, TapNotice
 from reader.tap.phases import (
     Acknowledging,
@@ -46,7 +48,7 @@ from reader.tap.phases import (
     Phase,
     Unfinished,
 )
-from reader.tap.state import TapState, order_notice
+from reader.tap.state import TapState, cancellation_notice, order_notice
 from reader.tap.torn_credits import question_about
 from reader.tap.venue_views import NO_CURRENCY
 from reader.wristbands.authorisation import DeclineReason
@@ -68,9 +70,9 @@ def transient_panel(
     """Return a screen's panel and its display time in seconds, or None if the steady panel covers it."""
     match screen:
         case Green():
-            return _green(screen, currency, abilities.cash_increment), GREEN_S
+            return _result(_green(screen, currency, abilities.cash_increment), screen.intent.order, currency)
         case OrderSettled():
-            return payment_panels.settled_panel(screen, currency), GREEN_S
+            return _result(payment_panels.settled_panel(screen, currency), screen.order, currency)
         case Red(card=card, account=account) if offers := assistance.offers(card, account, currency):
             staff = assistance.sentence(card, account, currency)
             return Panel(Light.RED, _("NOT ACCEPTED"), "", _("You need a new wristband."), staff, offers=offers), HELP_S
@@ -90,6 +92,11 @@ def transient_panel(
             return (_amber(screen, currency, abilities), NOTICE_S) if notice_style(screen.notice).title else None
         case CommandRejected():
             return rejection_panel(notice_text(screen, currency))
+
+
+def _result(green: Panel, order: CheckoutOrder | None, currency: Currency) -> tuple[Panel, float]:
+    panel = payment_panels.with_sync_warning(green, order, currency)
+    return panel, GREEN_S if panel.light is Light.GREEN else BALANCE_S
 
 
 def _balance_offers(account: MiniStatement, abilities: Abilities) -> tuple[tuple[str, str], ...]:
@@ -219,6 +226,9 @@ def _idle(
         request = _("Please tap your wristband again.")
         title = _("MONEY KEPT?") if top_up.credit is None else _("WRISTBAND KEPT?")
         return Panel(Light.AMBER, title, amount, request, question_about(top_up), (*answers, *new_orders))
+    if state.cancelled_order is not None:
+        panel = _amber(cancellation_notice(state.cancelled_order), currency, abilities)
+        return replace(panel, choices=(Choice.SERVED,))
     green_now = state.phase.intent.tap_id if isinstance(state.phase, Acknowledging) else b""
     if unseen := [intent for intent in state.committed_intents if intent.tap_id != green_now]:
         return _paid_before_restart(unseen[-1], currency, (Choice.SERVED, *new_orders))
@@ -369,12 +379,17 @@ def _amber(screen: Amber, currency: Currency, abilities: Abilities) -> Panel:
     amount = "" if screen.operation is None else _amount(payment_text.notice_amount_minor(screen), currency)
     payments = () if screen.order is None else screen.order.payments
     if screen.notice in {TapNotice.CANCELLED, TapNotice.PART_CREDITED} and payments:
-        amount = payment_text.payments_total_text(payments, currency)  # It goes back.
+        by_hand = [payment for payment in payments if not HANDLERS[payment.kind].uses_antenna]
+        amount, style = (
+            payment_text.payments_total_text(by_hand or payments, currency),
+            replace(style, light=Light.AMBER),
+        )
     title, attendee = (in_context(text, screen, abilities) for text in (style.title, style.attendee))
     if screen.notice is TapNotice.CANCELLED and screen.previous.unfinished is not None:
         attendee = _("If your balance has gone down, please ask at a till.")
     elif screen.notice is TapNotice.CANCELLED and (screen.is_paid_by_card or payments):
-        attendee = _("You will get this amount back.")
+        is_refund = is_started_refund(screen.order)
+        attendee = _("Please return this amount.") if is_refund else _("You will get this amount back.")
     return Panel(style.light, title, amount, attendee, capitalise(notice_text(screen, currency, abilities)))
 
 

@@ -16,6 +16,7 @@ from reader.display.payment_text import (
     payments_text,
     payments_total_text,
     serve_text,
+    sync_text,
 )
 from reader.messages import NOT_CHARGED
 from reader.orders.intent import Basket
@@ -27,7 +28,7 @@ from reader.payments.table import HANDLERS, payment_choices
 from reader.payments.top_up_voids import CARD_REFUND_DUE
 from reader.payments.top_ups import ARM_AGAIN, CASH_OR_CARD, TAP_CONFIRMS
 from reader.payments.voucher import is_limited_to_goods
-from reader.tap.cancellation import can_cancel
+from reader.tap.cancellation import WayOut, is_started_refund, way_out
 from reader.tap.events import OrderSettled
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, Phase
 
@@ -58,8 +59,11 @@ def open_order_panel(
         return Panel(Light.AMBER, pending.notice.title, due, pending.attendee, pending.staff, choices)
     is_armed = isinstance(phase, Armed)
     is_declined = not is_armed and not basket.asks_method
-    cancel = (Choice.CANCEL,) if can_cancel(order, is_armed=is_armed) else ()
-    choices = (*payment_choices(basket, abilities, is_armed=is_armed), *cancel, *(new_orders if is_declined else ()))
+    ways_to_pay = payment_choices(basket, abilities, is_armed=is_armed)
+    label = "" if order is None else _abandon_label(order, currency, has_choices=bool(ways_to_pay))
+    cancel = () if is_started_refund(order) else (Choice.CANCEL,)
+    ways_out = (Choice.ABANDON,) if label else cancel
+    choices = (*ways_to_pay, *ways_out, *(new_orders if is_declined else ()))
     if basket.is_paid_by_card:
         panel = _paid_top_up(basket, abilities, is_armed=is_armed)
     elif order is not None and order.is_card_refund:
@@ -74,7 +78,34 @@ def open_order_panel(
     # Below a progress bar there is room for only one sentence.
     shortened = "" if panel.progress and basket.cash_minor is not None else panel.staff
     amount, staff = currency.format(basket.amount_minor), with_cash_text(shortened, basket, currency)
-    return replace(panel, amount=amount, staff=staff, choices=choices, cash_minor=basket.cash_minor)
+    return replace(
+        panel, amount=amount, staff=staff, choices=choices, cash_minor=basket.cash_minor, abandon_label=label
+    )
+
+
+def _abandon_label(order: CheckoutOrder, currency: Currency, *, has_choices: bool) -> str:
+    """Name the way out of a started refund. Empty if it needs none: handing over cash or a voucher cannot fail."""
+    if has_choices and order.required_method in {PaymentMethod.CASH, PaymentMethod.VOUCHER}:
+        return ""
+    due = currency.format(abs(order.due_minor))
+    match way_out(order):
+        case WayOut.CREDIT_ACCOUNT:
+            return _("Credit {amount} to account").format(amount=due)
+        case WayOut.TAKE_BACK:
+            return _("Cancel, take back {amount}").format(amount=payments_total_text(order.payments, currency))
+        case WayOut.OTHER_METHOD:
+            return _("Refund {amount} another way").format(amount=due)
+        case None:
+            return ""
+
+
+def with_sync_warning(result: Panel, order: CheckoutOrder | None, currency: Currency) -> Panel:
+    """Withhold the green light from a refund of which a part has reached an account, but not its wristband."""
+    if not (warning := sync_text(order, currency)):
+        return result
+    attendee = _("Please visit a till to update your wristband.")
+    staff = sentences(result.staff, warning)
+    return replace(result, light=Light.AMBER, title=_("SYNC AT A TILL"), attendee=attendee, staff=staff)
 
 
 def give_back_text(basket: Basket, currency: Currency, abilities: Abilities) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.messages import Message, _, join, sentences
+from mesh.messages import Message, _, join, sentences, with_console_text
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import LineKind
 from mesh.payments.formats.currency import Currency
@@ -18,7 +18,7 @@ from reader.payments.abilities import Abilities
 from reader.payments.cash import CashHandler
 from reader.payments.handler import PaymentNotice
 from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND
-from reader.tap.cancellation import can_cancel
+from reader.tap.cancellation import can_cancel, is_started_refund, way_out
 from reader.tap.events import Amber, OrderSettled, TapNotice
 
 _CASH_NOTICES: Final = frozenset({CashHandler.refund_notice, CashHandler.repayment_notice})
@@ -39,8 +39,19 @@ _REPAID_BEFORE_RESTART: Final = _(
 
 def payments_text(payments: Iterable[OrderPayment], currency: Currency) -> str:
     """List payments or refunds, as in "EUR 5.00 in cash, EUR 8.00 by wristband"."""
-    amounts = ((HANDLERS[payment.kind], currency.format(abs(payment.rounded_minor))) for payment in payments)
-    return join(", ", (handler.amount_text.format(amount=amount) for handler, amount in amounts))
+    return join(", ", (_payment_text(payment, currency) for payment in payments))
+
+
+def _payment_text(payment: OrderPayment, currency: Currency) -> str:
+    text = _("{amount} to the account") if payment.is_only_in_account else HANDLERS[payment.kind].amount_text
+    return text.format(amount=currency.format(abs(payment.rounded_minor)))
+
+
+def sync_text(order: CheckoutOrder | None, currency: Currency) -> str:
+    """Say what a refund has credited only to an account. Empty if there is nothing."""
+    credited = [] if order is None else [payment for payment in order.payments if payment.is_only_in_account]
+    text = _("The wristband lacks {amount} until a till uses Sync balance.")
+    return text.format(amount=payments_total_text(credited, currency)) if credited else ""
 
 
 def payments_total_text(payments: Iterable[OrderPayment], currency: Currency) -> str:
@@ -70,6 +81,8 @@ def notice_text(screen: Amber, currency: Currency, abilities: Abilities) -> str:
         text = sentences(text, _("Paid so far: {payments}.").format(payments=payments))
     if notice is TapNotice.STILL_TO_PAY and screen.operation not in PAYS_GUEST:
         text = sentences(text, _("'cancel' refunds what was paid."))
+    if notice is TapNotice.FINISH_FIRST and way_out(order) is not None:
+        text = sentences(text, with_console_text("", "If that is not possible, type 'abandon'."))
     if notice is TapNotice.CARD_NOT_CHARGED and screen.operation is Operation.SALE:
         needs_float = abilities.takes_cash and not (abilities.has_open_drawer or abilities.can_tap(Operation.SALE))
         text = sentences(text, prompts.OPEN_DRAWER if needs_float else "")
@@ -119,7 +132,7 @@ def hand_over_text(order: CheckoutOrder, currency: Currency) -> str:
     cash_minor = OrderSettled(order).change_minor
     hand_out = _("Hand over {amount} in cash if you have not already.").format(amount=currency.format(cash_minor))
     serve = serve_text(order, may_be_served=True) if has_goods(order) else ""
-    return sentences(hand_out if cash_minor else _("Do not refund it again."), serve)
+    return sentences(hand_out if cash_minor else _("Do not refund it again."), serve, sync_text(order, currency))
 
 
 def serve_text(order: CheckoutOrder, *, may_be_served: bool = False) -> str:
@@ -150,6 +163,8 @@ def has_goods(order: CheckoutOrder | None) -> bool:
 
 def hand_back_text(order: CheckoutOrder | None, currency: Currency) -> str:
     """Tell staff what to return by hand for a cancelled order. Empty if there is nothing."""
+    if order is not None and is_started_refund(order):
+        return _("Take back {payments}.").format(payments=payments_text(order.payments, currency))
     paid = [] if order is None else [(payment, HANDLERS[payment.kind]) for payment in order.payments]
     money = [payment for payment, handler in paid if not (handler.uses_antenna or handler.is_token)]
     tokens = dict.fromkeys(handler.return_token_text for _payment, handler in paid)
@@ -164,6 +179,8 @@ def settled_line(screen: OrderSettled, currency: Currency) -> str:
     paid = (
         HANDLERS[order.payments[0].kind].manner if len(order.payments) == 1 else payments_text(order.payments, currency)
     )
+    if warning := sync_text(order, currency):
+        return f"AMBER  {items}: {total} refunded: {payments_text(order.payments, currency)}. {warning}"
     if order.total_minor < 0:
         return f"GREEN  {items}: {total} refunded{':' if len(order.payments) > 1 else ''} {paid}"
     change = f"; change {currency.format(screen.change_minor)}" if screen.change_minor else ""

@@ -41,6 +41,11 @@ class OrderPayment:
         return self.amount_minor + self.rounding_minor
 
     @property
+    def is_only_in_account(self) -> bool:
+        """True for a refund that was made in the ledger, and so wrote nothing to its wristband."""
+        return bool(self.card) and self.amount_minor < 0 and not self.written_hash
+
+    @property
     def tender(self) -> Tender:
         return Tender(self.kind, self.amount_minor, self.reference)
 

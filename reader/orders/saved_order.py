@@ -22,7 +22,7 @@ class SavedOrder:
     at_terminal: bool = False
     """True while a card payment for the rest has an unknown result."""
     is_aborted: bool = False
-    """True if the order is cancelled, but staff have not yet seen what to hand back."""
+    """True if the order is cancelled, but staff have not yet confirmed what to hand back."""
     is_cancelling: bool = False
     """True if the order is cancelled, and waits for a wristband that paid."""
 

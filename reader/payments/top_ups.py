@@ -7,7 +7,7 @@ sale, so that no timeout, decline or power cut loses the charge. Its tap or `can
 from dataclasses import replace
 from typing import Final
 
-from mesh.messages import _
+from mesh.messages import _, sentences
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.supplement import Supplement
 from mesh.payments.views.wristbands.caps import ZERO_TOTALS
@@ -17,11 +17,12 @@ from reader.orders.operations import TOP_UP_VOID, TOP_UPS, WITHOUT_RECEIPT
 from reader.orders.order import CheckoutOrder, order_for_amount
 from reader.payments import handler
 from reader.payments.top_up_voids import CARD_REFUND_DUE
-from reader.wristbands.authorisation import TapRefusal
+from reader.wristbands.authorisation import DeclineReason, TapRefusal
 from reader.wristbands.order_checks import check_order, next_tap
 
 ARM_AGAIN: Final = type_or_touch("type 'wristband'", _("Wristband"))
 TAP_CONFIRMS: Final = _("Tapping the wristband also confirms that the card was charged.")
+RETURN_CASH: Final = _("Return any cash taken.")
 CASH_OR_CARD: Final = handler.PaymentNotice("cash_or_card", "", "", _("Cash or card?"))
 NOT_POSSIBLE: Final = handler.PaymentNotice(
     "top_up_not_possible",
@@ -36,6 +37,11 @@ def is_cash_top_up(basket: Basket) -> bool:
     """Return True for a new top-up or issue that a tap would now record as paid in cash."""
     is_new = basket.order is None and basket.corrects is None and basket.credit is None
     return is_new and basket.operation in TOP_UPS and basket.amount_minor > 0
+
+
+def is_paid_in_cash(tap: Basket | Intent) -> bool:
+    """Return True if staff take cash before this tap: for a top-up or issue, or for raising one."""
+    return tap.operation in TOP_UPS and tap.amount_minor > 0 and tap.order is None and tap.credit is None
 
 
 def pay_top_up(request: handler.Pay, basket: Basket, context: handler.PaymentContext) -> handler.PaymentStep | None:
@@ -75,9 +81,11 @@ def unpaid_top_up(order: CheckoutOrder) -> Basket:
 
 
 def with_charge_status(refusal: TapRefusal, tap: Basket | Intent) -> TapRefusal:
-    """Correct a decline's "Nothing was charged" if a bank card has paid for the tap."""
+    """Correct a decline's "Nothing was charged" if cash or a bank card has paid for the tap."""
     if tap.info is TOP_UP_VOID:
         return replace(refusal, charge_status=_("The top-up was not voided: return no money."))
+    if is_paid_in_cash(tap) and refusal.reason not in {DeclineReason.NOT_WRITTEN, DeclineReason.SPENT_ELSEWHERE}:
+        return replace(refusal, explanation=sentences(RETURN_CASH, refusal.explanation), charge_status="")
     if not tap.is_paid_by_card:
         return refusal
     status = _("The card was charged: {choose} to try again, or cancel and refund the card.")

@@ -175,7 +175,7 @@ class Drawer:
 def _refuse_during_order(store: BatchStore) -> None:
     """Raise if money may have changed hands for an order that has no receipt yet, or whose receipt nobody has seen."""
     _intents, saved = split_intent_rows(store.intents())
-    if saved is None:
+    if saved is None or saved.is_aborted:
         return
     if saved.order.is_settled:
         text = _("an order was completed before the restart: {confirm}, then count. Nothing was changed")

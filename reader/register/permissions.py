@@ -63,7 +63,8 @@ COMMANDS: Final[Mapping[str, Permission]] = {
     "close": Permission(Need.NO_OTHER_CASHIER, Need.NO_OTHER_CASHIER),
     # A top-up's receipt has the guest's access code, and the clock decides prices.
     **dict.fromkeys(("receipt", "code", "access code", "clock"), _CASHIER),
-    **dict.fromkeys((*HANDLERS_BY_COMMAND, "part", "cancel", "served", "kept", "charged", "not"), _CASHIER),
+    **dict.fromkeys((*HANDLERS_BY_COMMAND, "part", "cancel", "abandon"), _CASHIER),
+    **dict.fromkeys(("served", "kept", "charged", "not"), _CASHIER),
     **dict.fromkeys(("open", "float", "put in", "take out", "count", "print"), _SIGNED),
     **dict.fromkeys(("topup", "top up", "ticket", "issue", "payout", "pay out"), _SIGNED_ORDER),
     **dict.fromkeys(("refund", "back", "void", "cancel last", "correct topup", "correct top"), _SIGNED_ORDER),

@@ -118,12 +118,17 @@ def build_refund(history: SaleHistory, request: RefundRequest, name_of: Callable
 def _open_lines(sale: SaleBody, refunds: Sequence[SaleBody], name_of: Callable[[OrderLine], str]) -> list[_OpenLine]:
     lines = []
     for line in sale.order.lines:
-        refunded = [other for refund in refunds for other in refund.order.lines if _line_key(other) == _line_key(line)]
+        refunded = refunds_of(line, refunds)
         units = abs(line.quantity) - sum(abs(other.quantity) for other in refunded)
         net_minor = sum(part.net_minor or 0 for part in (line, *refunded))
         name = name_of(line) or (TIP if line.kind is LineKind.TIP else AMOUNT)
         lines.append(_OpenLine(line, name, max(0, units), net_minor))
     return lines
+
+
+def refunds_of(line: OrderLine, refunds: Sequence[SaleBody]) -> list[OrderLine]:
+    """Return the lines of a sale's refunds that reverse this line of it."""
+    return [other for refund in refunds for other in refund.order.lines if _line_key(other) == _line_key(line)]
 
 
 def _line_key(line: OrderLine) -> tuple[LineKind, int, int, int]:

@@ -1,7 +1,7 @@
 // The card's buttons for the reader's current state. `app` is the App of page.js.
 import { PAYMENT_LABELS } from "./catalogue.js";
 import { likelyCash, money, roundMoney, typedMoney } from "./money.js";
-import { askFloat, voidTopUp } from "./order_prompts.js";
+import { askAmount, askFloat, largeCashMinor, voidTopUp } from "./order_prompts.js";
 import { TEXTS } from "./texts.js";
 
 const NOTES_SHOWN = 4, NOTES_MAX = 6; // Beside the exact amount, and after Cash was touched.
@@ -20,7 +20,7 @@ export function cardActions(app) {
   if (can("not-charged")) return { buttons: [command(TEXTS.yes, "charged", true), command(TEXTS.no, "not-charged")] };
   if (can("served")) return { buttons: [command(TEXTS.done, "served", true)] };
   if (app.hasHandout && !app.isDismissed) return { buttons: [...state.offers.map((offer) => command(...offer)), done] };
-  if (can("cancel") || can("float") || state.choices.some((choice) => PAYMENT_LABELS.has(choice))) return paymentActions(app, can, command);
+  if (can("cancel") || can("abandon") || can("float") || state.choices.some((choice) => PAYMENT_LABELS.has(choice))) return paymentActions(app, can, command);
   if (state.offers.length && state.table.length) return { buttons: state.offers.map((offer) => command(...offer)) };
   if (state.offers.length === 1 && !state.sheet && !app.hasHandout) return { buttons: [command(...state.offers[0], state.light !== "plain")] };
   const receipt = state.has_top_up_receipt && (state.light === "green" || !state.ms || app.isDismissed) ? [command(TEXTS.receipt, "receipt topup"), button(TEXTS.takeBack, () => voidTopUp(app))]
@@ -39,10 +39,11 @@ export const unpaidActions = (app, saved) => [
 ];
 
 function paymentActions(app, can, command) {
-  const { desk, submenu, state: { choices, offers, light, part, cash_due: due } } = app;
+  const { submenu, state: { choices, offers, light, part, cash_due: due } } = app;
   const open = (label, name, isLit) => button(label, () => app.openSubmenu(name), isLit);
-  const ask = (label, title, verb) => button(label, () => desk.ask(title, "amount", TEXTS.ok, (value) => app.do(`${verb} ${value}`)));
+  const ask = (label, title, verb, limit) => button(label, () => askAmount(app, title, (value) => app.do(`${verb} ${value}`), limit));
   const cancel = can("cancel") ? [command(part ? TEXTS.undo : TEXTS.cancel, "cancel")] : [];
+  if (can("abandon")) cancel.push(command(app.state.abandon_label, "abandon"));
   const hasOtherWay = choices.some((choice) => choice === "float" || (choice !== "wristband" && PAYMENT_LABELS.has(choice)));
   // A top-up that a card has paid can only be tapped again, and its message names that button.
   if (light === "red" && can("wristband") && !submenu && (hasOtherWay || due !== null || offers.length)) {
@@ -55,7 +56,7 @@ function paymentActions(app, can, command) {
   const notes = can("cash") && due > 0 ? likelyCash(due).slice(0, NOTES_MAX).map((sum) => tender(roundMoney(sum), sum)) : null;
   const tenders = notes ? [tender(money(due), due), ...notes.slice(0, NOTES_SHOWN)] : [];
   if (submenu === "cash" && notes) {
-    return { tenders, buttons: [...notes.slice(NOTES_SHOWN), ask(TEXTS.otherCash, TEXTS.ask.cash, "cash"), open(TEXTS.leave, "")] };
+    return { tenders, buttons: [...notes.slice(NOTES_SHOWN), ask(TEXTS.otherCash, TEXTS.ask.cash, "cash", () => due + largeCashMinor(app)), open(TEXTS.leave, "")] };
   }
 
   const cash = PAYMENT_LABELS.get("cash");

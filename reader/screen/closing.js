@@ -28,7 +28,7 @@ export class Closing {
         { name: confirm.again, act: () => { desk.close(); this.count(); } },
         { name: confirm.close, act: () => this.endShift(counted) },
       ], { wide: true });
-    });
+    }, { allowsZero: true });
   }
 
   endShift(counted) {

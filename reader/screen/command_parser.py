@@ -30,6 +30,7 @@ _FIXED_COMMANDS: Final[Mapping[str, Command]] = {
     "pay out": NewOrder(Operation.PAYOUT, 0),
     "issue": NewOrder(Operation.ISSUE, 0),
     "cancel": events.Cancel(),
+    "abandon": events.Cancel(abandons_refund=True),
     "void": VoidLastSale(),
     "cancel-last": VoidLastSale(),
     "cancel last": VoidLastSale(),

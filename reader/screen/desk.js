@@ -53,6 +53,10 @@ const KINDS = {
     press: (typed, key) => (key !== "." || !typed.includes(".") ? (typed + key).replace(/^0+(?=\d)/, "").slice(0, DIGITS_MAX) : typed),
     show: (typed, decimals) => localise(asAmount(typed, decimals)),
     value: asAmount,
+    problem: (typed, decimals, allowsZero) => {
+      if (typed.split(".")[1]?.length > decimals) return TEXTS.tooManyDecimals;
+      return allowsZero || Number(typed) > 0 ? "" : TEXTS.notZero;
+    },
     isComplete: (typed) => typed !== "",
   },
   quantity: {
@@ -131,9 +135,9 @@ export class Desk {
   }
 
   // Prompt for a value of one of KINDS and pass it to `done`. With `optional` it may be empty. `presets` are values
-  // that take one touch.
-  ask(title, kind, ok, done, { optional = false, presets = [] } = {}) {
-    this.open({ name: "pad", title, kind: KINDS[kind], is: kind, label: ok, done, optional, presets });
+  // that take one touch. An invalid value repeats the question.
+  ask(title, kind, ok, done, { optional = false, allowsZero = optional, presets = [] } = {}) {
+    this.open({ name: "pad", title, kind: KINDS[kind], is: kind, label: ok, done, optional, allowsZero, presets });
   }
 
   // Show a report. `offer` is an optional button, as { name, act }.
@@ -238,6 +242,12 @@ export class Desk {
     const { side, typed } = this;
     if (side?.offer) return side.offer.act();
     if (side?.name !== "pad" || !(side.optional || side.kind.isComplete(typed))) return;
+    const problem = side.kind.problem?.(typed, this.decimals, side.allowsZero);
+    if (problem) {
+      this.showTop();
+      query(".title").textContent = `${problem} ${side.title}`;
+      return;
+    }
     this.sides = [];
     this.showTop();
     side.done(typed ? side.kind.value(typed, this.decimals) : "");

@@ -184,6 +184,8 @@ class LiveScreen:
         if not self.payments.made_last_sale(screen):
             last = ""
             steady = replace(steady, choices=tuple(choice for choice in steady.choices if choice not in _ON_LAST_SALE))
+        if not self.payments.has_receipt:  # It would open that of an earlier guest.
+            steady = replace(steady, choices=tuple(choice for choice in steady.choices if choice != Choice.RECEIPT))
         number, transient = self._replies.get(screen, (self.number, self._transient))
         may_face_guest = self.payments.operates(screen) or not self.payments.has_sold(screen)
         if transient is not None and transient is self._transient and may_face_guest:
@@ -193,7 +195,9 @@ class LiveScreen:
         sound = self._sound if number == self.number else None
         if transient is None or remaining_us <= 0:
             return ScreenState(number, steady, sound, last, currency, None, backlog, checkout, self._night())
-        panel = replace(transient.panel, choices=steady.choices, cash_minor=steady.cash_minor)
+        panel = replace(
+            transient.panel, choices=steady.choices, cash_minor=steady.cash_minor, abandon_label=steady.abandon_label
+        )
         if steady.amount and not panel.amount and not panel.attendee:
             # A message for staff must not hide what the guest has to pay.
             title = steady.title if panel.light is Light.PLAIN else panel.title

@@ -3,7 +3,7 @@ import { unpaidActions } from "./actions.js";
 import { orderLines } from "./faces.js";
 import { likelyTopUps, localise, money, roundMoney } from "./money.js";
 import { Order } from "./order.js";
-import { confirmTopUp, enterFloat, submitOrder, voidTopUp } from "./order_prompts.js";
+import { askAmount, askCashOut, askTip, confirmTopUp, enterFloat, largeCashMinor, largeTopUpMinor, submitOrder, voidTopUp } from "./order_prompts.js";
 import { TEXTS } from "./texts.js";
 import { fetchJson } from "./wire.js";
 
@@ -14,7 +14,7 @@ export function more(app) {
   const { desk } = app, { menu } = TEXTS, can = (action) => app.about.may.includes(action);
   const entry = (name, act, data) => ({ name, act, data });
   const withCashier = (act) => () => (app.about.needs_sign_in ? signIn(app) : act());
-  const amount = (title, ok, command) => () => desk.ask(title, "amount", ok, (value) => app.do(`${command} ${value}`));
+  const amount = (title, done, limit = largeTopUpMinor) => () => askAmount(app, title, done, () => limit(app));
   const orderAction = (name, command) => () => submitOrder(app, name, command);
   const submitAmount = (name, command, value) => submitOrder(app, `${name} ${localise(value)}`, `${command} ${value}`.trim());
   const askTopUp = (title, name, command, options) => function ask() {
@@ -34,7 +34,7 @@ export function more(app) {
     ...(can("topup") ? [entry(TEXTS.topUp, withCashier(askTopUp(TEXTS.ask.topup, TEXTS.topUp, "topup", { presets: likelyTopUps().map(roundMoney) })))] : []),
     entry(menu.receipts, withCashier(() => receipts(app))),
     ...(can("sale") && app.hasPrices ? [
-      entry(menu.amount, () => desk.ask(TEXTS.ask.amount, "amount", TEXTS.ok, (value) => app.addAmount(value))),
+      entry(menu.amount, amount(TEXTS.ask.amount, (value) => app.addAmount(value))),
       entry(menu.less, () => desk.menu(menu.less, less)),
     ] : []),
     ...(can("sale") && app.orderCommand === "topup" ? [
@@ -56,7 +56,7 @@ export function more(app) {
     ...(app.orders.unpaid.length ? [entry(menu.unpaid, () => desk.menu(menu.unpaid, unpaid, { wide: true }))] : []),
     ...(app.order.isEmpty ? [] : [
       entry(menu.removeOne, () => desk.menu(menu.removeOne, typed, { wide: true })),
-      entry(TEXTS.tip, () => desk.ask(TEXTS.ask.tip, "amount", TEXTS.ok, (value) => app.addTip(value))),
+      entry(TEXTS.tip, () => askTip(app)),
     ]),
   ];
 
@@ -75,8 +75,8 @@ export function more(app) {
   const count = entry(TEXTS.drawer.count, () => app.closing.count());
 
   const moveCash = () => [
-    ...(app.about.takes_cash ? [entry(TEXTS.drawer.putIn, amount(TEXTS.ask.putIn, TEXTS.ok, "put in"))] : []),
-    entry(TEXTS.drawer.takeOut, amount(TEXTS.ask.takeOut, TEXTS.ok, "take out")),
+    ...(app.about.takes_cash ? [entry(TEXTS.drawer.putIn, amount(TEXTS.ask.putIn, (value) => app.do(`put in ${value}`), largeCashMinor))] : []),
+    entry(TEXTS.drawer.takeOut, () => askCashOut(app)),
   ];
   const drawer = () => (app.about.has_open_drawer ? [...moveCash(), count] : [
     entry(TEXTS.drawer.float, () => enterFloat(app, TEXTS.ask.float, (value) => app.do(`float ${value}`))),
@@ -88,7 +88,7 @@ export function more(app) {
   ]);
 
   const wristbands = () => [
-    entry(TEXTS.wristbands.refund, () => desk.ask(TEXTS.ask.refund, "amount", TEXTS.ok, askReason)),
+    entry(TEXTS.wristbands.refund, amount(TEXTS.ask.refund, askReason)),
     entry(TEXTS.wristbands.payout, orderAction(TEXTS.wristbands.payout, "payout")),
     ...(app.about.offers_payout_override ? [entry(TEXTS.wristbands.override, askPayoutPin)] : []),
     entry(TEXTS.wristbands.issue, askTopUp(TEXTS.ask.issue, TEXTS.wristbands.issue, "issue", { optional: true })),
@@ -96,7 +96,7 @@ export function more(app) {
     entry(TEXTS.wristbands.correct, orderAction(TEXTS.wristbands.correct, "correct")),
     entry(TEXTS.wristbands.receipt, commandAction(app, "receipt topup")),
     entry(TEXTS.voidTopUp.title, () => voidTopUp(app)),
-    entry(TEXTS.crew.title, () => desk.ask(TEXTS.crew.ask, "amount", TEXTS.ok, askRecipients)),
+    entry(TEXTS.crew.title, amount(TEXTS.crew.ask, askRecipients)),
   ];
 
   const askRecipients = (value) => desk.menu(TEXTS.crew.title, () => [
@@ -199,12 +199,21 @@ async function receipts(app) {
   const { desk } = app, sold = await fetchJson("/receipts") ?? [], labels = TEXTS.receipts;
   const productOf = (line) => (line.is_return ? TEXTS.back(line.name || labels.amount) : line.name || labels.amount);
   const nameOf = (line) => line.is_tip ? `${TEXTS.tip} ${money(Math.abs(line.gross_minor))}` : `${Math.abs(line.quantity)} ${productOf(line)}`;
-  const open = (sale) => () => desk.menu(`${TEXTS.receipt} ${sale.receipt_id}, ${sale.clock}, ${money(sale.total_minor)}`, () => [
+  const unitsLeft = (line) => Math.abs(line.quantity) - line.refunded;
+  const isTouched = (sale) => sale.lines.some((line) => line.refunded);
+  const isRefundable = (sale) => !sale.gives_back && sale.lines.some((line) => unitsLeft(line) > 0);
+  const markOf = (sale) => {
+    if (sale.gives_back) return labels.givenBack;
+    if (!isRefundable(sale)) return labels.refunded;
+    return isTouched(sale) ? labels.partlyRefunded(money(sale.refunded_minor)) : "";
+  };
+  const totalOf = (sale) => `${money(sale.total_minor)} ${markOf(sale)}`.trim();
+  const open = (sale) => () => desk.menu(`${TEXTS.receipt} ${sale.receipt_id}, ${sale.clock}, ${totalOf(sale)}`, () => [
     { name: labels.show, act: commandAction(app, `receipt ${sale.receipt_id}`) },
     ...(app.about.prints ? [{ name: labels.print, act: commandAction(app, `print ${sale.receipt_id}`) }] : []),
-    ...(sale.gives_back ? [] : [
-      { name: labels.all, data: money(-sale.total_minor), act: () => submitOrder(app, labels.all, `back ${sale.receipt_id}`) },
-      ...(sale.lines.length > 1 || sale.lines[0]?.quantity > 1 ? sale.lines : []).filter(({ item, quantity }) => item && quantity > 0).map((line) => ({
+    ...(!isRefundable(sale) ? [] : [
+      { name: isTouched(sale) ? labels.rest : labels.all, data: money(sale.refunded_minor - sale.total_minor), act: () => submitOrder(app, labels.all, `back ${sale.receipt_id}`) },
+      ...(sale.lines.length > 1 || sale.lines[0]?.quantity > 1 ? sale.lines : []).filter((line) => line.item && line.quantity > 0 && unitsLeft(line) > 0).map((line) => ({
         name: labels.one(`1 ${productOf(line)}`), data: money(-Math.round(line.gross_minor / line.quantity)), act: () => submitOrder(app, labels.one(`1 ${productOf(line)}`), `back ${sale.receipt_id} 1 ${line.item}`),
       })),
     ]),
@@ -219,7 +228,7 @@ async function receipts(app) {
   });
   const recent = sold.map((sale) => ({
     name: sale.lines.map(nameOf).join(", "),
-    data: `${sale.clock}  ${money(sale.total_minor)}${sale.gives_back ? ` ${labels.givenBack}` : ""}`,
+    data: `${sale.clock}  ${totalOf(sale)}`,
     act: open(sale),
   }));
   const search = { name: labels.find, act: () => find(labels.number) };

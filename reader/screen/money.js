@@ -8,7 +8,7 @@ let decimals = 2;
 export const setDecimals = (number) => { decimals = number; };
 
 // The minor units of a banknote's unit. Notes of a currency without decimals count in hundreds.
-const noteUnit = () => (decimals ? 10 ** decimals : 100);
+export const noteUnit = () => (decimals ? 10 ** decimals : 100);
 
 export const toMinor = (text) => Math.round(Number(text) * 10 ** decimals);
 // Commands and the keypad's input have a decimal point in every language. Only displayed amounts are localised.

@@ -11,7 +11,7 @@ from reader.orders.operations import TOP_UPS
 from reader.orders.order_id import id_in_nonce, order_id_of
 from reader.screen.origin import CONSOLE
 from reader.tap import phases
-from reader.tap.events import Green, OrderSettled, Screen
+from reader.tap.events import Green, OrderSettled, Red, Screen
 from reader.tap.state import TapState
 
 PAID_ORDERS_MAX: Final = 500
@@ -60,6 +60,8 @@ class PaymentTracker:
     def __init__(self) -> None:
         self.operator = CONSOLE
         """The screen that gave the checkout its latest command."""
+        self.has_receipt = False
+        """True if the latest result is that of the sale or refund with the latest receipt."""
         self._paid_ids = deque[bytes](maxlen=PAID_ORDERS_MAX)
         self._change_minor: dict[str, int] = {}
         self._last_seller = CONSOLE
@@ -74,6 +76,8 @@ class PaymentTracker:
     def observe(self, screen: Screen, state: TapState) -> bytes:
         """Follow the checkout's screens. Return the id of the order that this one reports as paid, or empty bytes."""
         armed, self._armed = self._armed, state.phase.basket if isinstance(state.phase, phases.Armed) else None
+        if isinstance(screen, Red) and screen.basket is not None:
+            self.has_receipt, self._top_up_screen = False, None
         if not isinstance(screen, Green | OrderSettled):
             return b""
         order_id = self._record(screen)
@@ -90,7 +94,9 @@ class PaymentTracker:
         """Attribute a completed payment to the operator, and return its order's id."""
         if isinstance(result, Green):
             order_id, change_minor, is_sale = order_id_of(result.intent), 0, result.intent.order is not None
+            self.has_receipt = result.intent.order_after is not None and not result.already_paid
         else:
+            self.has_receipt = True
             order_id, is_sale = id_in_nonce(result.order.nonce), True
             change_minor = result.change_minor if result.order.total_minor > 0 else 0
         is_top_up = isinstance(result, Green) and leaves_top_up(result.intent)

@@ -4,8 +4,9 @@ A poll is answered from cached values and triggers a refresh, which runs only wh
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator
-from itertools import chain, islice, starmap
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from itertools import chain, islice
 from typing import Final
 
 import trio
@@ -30,7 +31,8 @@ from reader.payments.abilities import Abilities
 from reader.payments.table import offered_payments
 from reader.register.bar import own_names, own_trader, sold_out_products
 from reader.register.commands import Register
-from reader.register.own_sales import read_log_sales, scan_own_entries, stored_predecessors
+from reader.register.own_sales import read_history, read_log_sales, scan_own_entries, stored_predecessors
+from reader.register.refund_selection import refunds_of
 from reader.screen.outcomes import PAID_ORDERS_MAX
 from reader.screen.page_protocol import ReceiptSummary, ReceiptSummaryLine, RegisterInfo, catalogue_id
 
@@ -159,15 +161,24 @@ class PageInfo:
 
     async def receipts(self) -> list[ReceiptSummary]:
         """The last sales of this register, newest first."""
-        return await self._scan_sales(lambda sales: list(starmap(self._summarise, islice(sales, RECEIPTS_SHOWN))))
+
+        def summarise(sales: Iterator[tuple[Entry, SaleBody]]) -> list[ReceiptSummary]:
+            recent = list(islice(sales, RECEIPTS_SHOWN))  # A sale's refunds are newer, so they are among these.
+            return [
+                self._summarise(entry, sale, [other for _, other in recent if other.about == sale.nonce])
+                for entry, sale in recent
+            ]
+
+        return await self._scan_sales(summarise)
 
     async def find_receipt(self, receipt_id: str) -> ReceiptSummary:
         """Search all of this register's sales, in a thread. Raises `LocalError`."""
         await self._device.precedence.yield_to_tap()
         recorded = await self._register.find_receipt(receipt_id)
-        return self._summarise(recorded.entry, recorded.sale)
+        history = await scan_own_entries(self._device, partial(read_history, recorded.sale))
+        return self._summarise(recorded.entry, recorded.sale, history.refunds)
 
-    def _summarise(self, entry: Entry, sale: SaleBody) -> ReceiptSummary:
+    def _summarise(self, entry: Entry, sale: SaleBody, refunds: Sequence[SaleBody]) -> ReceiptSummary:
         lines, goods = [], Counter(line.product for line in sale.order.lines if line.kind is LineKind.GOODS)
         for line in sale.order.lines:
             name = self._register.issuer.product_name(sale, line)
@@ -175,10 +186,12 @@ class PageInfo:
             if line.kind is LineKind.GOODS and (not line.product or goods[line.product] > 1):
                 item = f"{AMOUNT} {format_plain_amount(line.unit_minor, self._register.currency())}"
             kinds = line.kind is LineKind.CUP_BACK, line.kind is LineKind.TIP
-            lines.append(ReceiptSummaryLine(line.product, line.quantity, name, line.gross_minor, item, *kinds))
+            units = sum(abs(other.quantity) for other in refunds_of(line, refunds))
+            lines.append(ReceiptSummaryLine(line.product, line.quantity, name, line.gross_minor, item, *kinds, units))
         total = sum(line.gross_minor for line in sale.order.lines)
         clock, receipt_id = format_local_time(entry.time_ms)[11:16], self._device.certificate.receipt_id(sale.number)
-        return ReceiptSummary(sale.number, clock, total, bool(sale.about), tuple(lines), receipt_id)
+        refunded_minor = -sum(line.gross_minor for refund in refunds for line in refund.order.lines)
+        return ReceiptSummary(sale.number, clock, total, bool(sale.about), tuple(lines), receipt_id, refunded_minor)
 
     async def load_recent_sales(self) -> list[bytes]:
         """Rank the best sellers, and return the order ids of the last sales, oldest first.

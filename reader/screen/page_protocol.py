@@ -127,6 +127,7 @@ def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> s
             "staff": translate(adapt(panel.staff, Situation.ON_PAGE)),
             "breakdown": [(translate(label), amount) for label, amount in panel.breakdown],
             "choices": panel.choices,
+            "abandon_label": translate(panel.abandon_label),
             "offers": [(translate(name), command) for name, command in panel.offers],
             "part": panel.progress,
             "cash": panel.cash_minor,
@@ -286,6 +287,8 @@ class ReceiptSummaryLine:
     """The line's name in a `back` command; empty if it cannot be refunded alone."""
     is_return: bool = False
     is_tip: bool = False
+    refunded: int = 0
+    """The number of its units that have been refunded."""
 
     def fields(self) -> dict[str, object]:
         return {
@@ -296,6 +299,7 @@ class ReceiptSummaryLine:
             "item": self.item,
             "is_return": self.is_return,
             "is_tip": self.is_tip,
+            "refunded": self.refunded,
         }
 
 
@@ -308,6 +312,7 @@ class ReceiptSummary:
     lines: tuple[ReceiptSummaryLine, ...]
     receipt_id: str
     """The number with the register's series, as commands need it."""
+    refunded_minor: int = 0
 
     def fields(self) -> dict[str, object]:
         return {
@@ -317,6 +322,7 @@ class ReceiptSummary:
             "gives_back": self.gives_back,
             "lines": [line.fields() for line in self.lines],
             "receipt_id": self.receipt_id,
+            "refunded_minor": self.refunded_minor,
         }
 
 

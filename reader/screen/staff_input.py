@@ -279,6 +279,8 @@ class StaffInput:
         except PinNeeded:
             raise
         except LocalError as error:
+            if screen != CONSOLE and not is_order(normalise_command(line)):
+                raise  # A mistyped share or banknote must not end the order that it is for.
             return InvalidCommand(safe_error(message_of(error), line))
         return command
 

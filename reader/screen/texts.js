@@ -76,6 +76,18 @@ export const TEXTS = {
     change: _("Change amount"),
     confirm: (amount) => _("Yes, the float is {amount}", { amount: localise(amount) }),
   },
+  largeAmount: {
+    ask: (amount) => _("{amount} is unusually large. Is the amount correct?", { amount: localise(amount) }),
+    change: _("Change amount"),
+    confirm: (amount) => _("Yes, {amount} is correct", { amount: localise(amount) }),
+  },
+  aboveDrawer: {
+    ask: (amount) => _("{amount} is more than the drawer should hold. Is the amount correct?", { amount: localise(amount) }),
+    change: _("Change amount"),
+    confirm: (amount) => _("Yes, {amount} is correct", { amount: localise(amount) }),
+  },
+  notZero: _("It must be more than zero."),
+  tooManyDecimals: _("Too many decimals."),
   proof: {
     title: _("Ask the guest for the wristband's access code"),
     enter: _("Enter access code"),
@@ -174,6 +186,9 @@ export const TEXTS = {
     print: _("Print"),
     all: _("Refund all"),
     one: (name) => _("Refund {name}", { name }),
+    rest: _("Refund the rest"),
+    refunded: _("(refunded)"),
+    partlyRefunded: (amount) => _("({amount} refunded)", { amount }),
     givenBack: _("(refund)"),
     amount: _("Amount"),
   },

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from enum import Enum, auto
 
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment
@@ -11,20 +12,40 @@ from reader.payments.top_up_voids import as_paid_top_up
 from reader.tap import events
 from reader.tap.events import Show, TapNotice
 from reader.tap.payment_flow import announce_aborted_order, await_rest, complete_sale, restore_order
-from reader.tap.phases import Armed, Idle
-from reader.tap.state import TapContext, TapState, Transition, notify, order_notice
+from reader.tap.phases import Aborting, AbortReason, Armed, Idle
+from reader.tap.state import TapContext, TapState, Transition, abort, notify, order_notice
 from reader.wristbands.authorisation import PresentedWristband
+
+
+class WayOut(Enum):
+    """What `abandon` does about the next part of a started refund, if that cannot go back the way it was paid."""
+
+    CREDIT_ACCOUNT = auto()
+    """Abort the tap that paid it. The ledger can abort only a whole tap."""
+    TAKE_BACK = auto()
+    """Cancel the refund. Staff take back what they have returned, and the sale stays refundable."""
+    OTHER_METHOD = auto()
+    """Let staff choose its method, because a wristband has had another part, which cannot be taken back."""
+
+
+def way_out(order: CheckoutOrder | None) -> WayOut | None:
+    """Return None unless this is a started refund that `abandon` can help."""
+    if order is None or not is_started_refund(order):
+        return None
+    if order.refunds_due and order.refunds_due[0].written_hash:
+        return WayOut.CREDIT_ACCOUNT
+    if not split.wristband_payments(order):
+        return WayOut.TAKE_BACK
+    return WayOut.OTHER_METHOD if order.refunds_due else None
 
 
 def can_cancel(order: CheckoutOrder | None, *, is_armed: bool) -> bool:
     """Return False for a started refund, unless `cancel` can skip the wristband that it waits for."""
-    if order is None or not _is_started_refund(order):
-        return True
-    return is_armed and bool(order.refunds_due and order.refunds_due[0].written_hash)
+    return not is_started_refund(order) or (is_armed and way_out(order) is WayOut.CREDIT_ACCOUNT)
 
 
-def _is_started_refund(order: CheckoutOrder) -> bool:
-    return any(payment.amount_minor < 0 for payment in order.payments)
+def is_started_refund(order: CheckoutOrder | None) -> bool:
+    return order is not None and any(payment.amount_minor < 0 for payment in order.payments)
 
 
 def cancel_partial_order(state: TapState, context: TapContext) -> Transition:
@@ -36,14 +57,37 @@ def cancel_partial_order(state: TapState, context: TapContext) -> Transition:
         return state, (events.SaveOrder(state.partial), *effects)
     if not can_cancel(order, is_armed=isinstance(phase, Armed)):
         return notify(state, TapNotice.FINISH_FIRST, next_basket(order))
-    if _is_started_refund(order):
+    if is_started_refund(order):
         return _continue_refund_in_ledger(state, order, context)
     taps = split.wristband_payments(order)
     if taps and not state.is_cancelling:
         state, effects = restore_order(replace(state, partial=SavedOrder(order, is_cancelling=True)), context)
         return state, (events.SaveOrder(state.partial), *effects)
     state, torn_voids = _remove_torn_voids(replace(state, phase=Idle(), partial=None), taps)
-    return state, (events.AbortOrder(order, torn_voids), *announce_aborted_order(order))
+    return _abort_order(state, order, torn_voids)
+
+
+def abandon_refund(state: TapState, context: TapContext) -> Transition:
+    """Take the way out of a started refund. Any other order is cancelled as usual."""
+    assert state.partial is not None
+    order = state.partial.order
+    way = way_out(order)
+    if way is None:
+        return cancel_partial_order(state, context)
+    if way is WayOut.CREDIT_ACCOUNT:
+        return _continue_refund_in_ledger(state, order, context)
+    for torn in state.torn_intents:
+        if split.belongs_to(state.partial, torn):  # Otherwise its wristband could complete the refund a second time.
+            return abort(state, Aborting(torn, AbortReason.REFUND_ABANDONED))
+    if way is WayOut.TAKE_BACK:
+        return _abort_order(replace(state, phase=Idle()), order, ())
+    state, effects = await_rest(state, replace(order, refunds_due=order.refunds_due[1:]), context)
+    return state, (events.SaveOrder(state.partial), *effects)
+
+
+def _abort_order(state: TapState, order: CheckoutOrder, torn_voids: tuple[Intent, ...]) -> Transition:
+    state, announcement = announce_aborted_order(state, order)
+    return state, (events.AbortOrder(order, torn_voids), *announcement)
 
 
 def refund_to_replacement(
@@ -60,9 +104,10 @@ def refund_to_replacement(
 def _continue_refund_in_ledger(state: TapState, order: CheckoutOrder, context: TapContext) -> Transition:
     """Skip an absent wristband, so that a started refund does not wait for a guest who may never return."""
     due = order.refunds_due[0]
-    updated = order.with_payment(due)
+    updated = order.with_payment(replace(due, written_hash=b""))
     state, torn_voids = _remove_torn_voids(state, [due])
-    refund = events.RefundInLedger(updated, torn_voids), Show(order_notice(TapNotice.CREDITED, next_basket(order)))
+    credited = Show(order_notice(TapNotice.CREDITED, next_basket(order)))
+    refund = events.RefundInLedger(updated, due, torn_voids), credited
     state, effects = complete_sale(state, updated) if updated.is_settled else await_rest(state, updated, context)
     # RefundInLedger writes the SALE entry in its own transaction.
     return state, (*refund, *(effect for effect in effects if not isinstance(effect, events.RecordSale)))

@@ -127,8 +127,9 @@ def abort_order_transaction(order: CheckoutOrder, torn_voids: Sequence[Intent] =
     return JournalTransaction(tuple(entries), (row, *((void.tap_id, None) for void in torn_voids)), None)
 
 
-def ledger_refund_transaction(order: CheckoutOrder, torn_voids: Sequence[Intent], receipt: int) -> JournalTransaction:
-    entries = _abort_drafts(order.payments[-1:], torn_voids)
+def ledger_refund_transaction(refund: events.RefundInLedger, receipt: int) -> JournalTransaction:
+    order, torn_voids = refund.order, refund.torn_voids
+    entries = _abort_drafts([refund.due], torn_voids)
     if order.is_settled:
         entries = [*giveaway_drafts(giveaway_of(order)), *entries, *_sale_drafts(order, receipt)]
     row = (SAVED_ORDER_KEY, SavedOrder(order).encode())
@@ -269,6 +270,9 @@ class Checkout:
 
     def _remainder_after(self, intent: Intent) -> events.Remainder:
         is_payout = intent.operation is Operation.PAYOUT and intent.info is not TOP_UP_VOID
+        if not is_payout and intent.witness:
+            shortfall_minor = self._venue.shortfall_after(record_of(intent.witness), record_of(intent.written))
+            return events.Remainder(shortfall_minor=shortfall_minor)
         if not is_payout or not (left_minor := self._usable_after(intent)):
             return events.Remainder()
         status = self._venue.settlement_status(intent.card, record_of(intent.witness))
@@ -451,7 +455,7 @@ class Checkout:
             return abort_order_transaction(effect.order, effect.torn_voids)
         self._receipt = self._receipt_after(effect.order)
         if isinstance(effect, events.RefundInLedger):
-            return ledger_refund_transaction(effect.order, effect.torn_voids, self._receipt)
+            return ledger_refund_transaction(effect, self._receipt)
         return sale_transaction(effect.order, self._receipt)
 
     def _receipt_after(self, order: CheckoutOrder | None) -> int:

@@ -12,7 +12,7 @@ from mesh.payments.formats.cash_rounding import round_cash
 from mesh.payments.formats.offline_limits import Limit
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
 from reader.orders.operations import OperationInfo
-from reader.orders.order import CheckoutOrder
+from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import Pay, PaymentNotice
 from reader.wristbands.authorisation import PresentedWristband, TapRefusal
@@ -83,6 +83,9 @@ class GreenShown:
 @dataclass(frozen=True, slots=True)
 class Cancel:
     """Staff cancelled the order."""
+
+    abandons_refund: bool = False
+    """True if they also state that the next part of a started refund cannot go back the way it was paid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,10 +163,11 @@ type Event = StaffEvent | Pay | TerminalResult | WristbandRead | WristbandLost |
 
 @dataclass(frozen=True, slots=True)
 class Remainder:
-    """What a payout leaves on the wristband because it is, or may be, a crew allowance."""
+    """What a payout leaves on the wristband because it is, or may be, a crew allowance, and what a chip lacks."""
 
     allowance_minor: int = 0
     unsynced_minor: int = 0
+    shortfall_minor: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -437,7 +441,7 @@ class SaveOrder:
 
 @dataclass(frozen=True, slots=True)
 class AbortOrder:
-    """Append an ABORT entry for each wristband payment, and save the order until its cancellation is displayed."""
+    """Append an ABORT entry for each wristband payment, and save the order until staff confirm its cancellation."""
 
     order: CheckoutOrder
     torn_voids: tuple[Intent, ...]
@@ -446,9 +450,10 @@ class AbortOrder:
 
 @dataclass(frozen=True, slots=True)
 class RefundInLedger:
-    """Make the order's latest refund by aborting the original tap. Append the SALE entry if that settles it."""
+    """Make the order's latest refund by aborting the tap of `due`. Append the SALE entry if that settles it."""
 
     order: CheckoutOrder
+    due: OrderPayment
     torn_voids: tuple[Intent, ...]
 
 

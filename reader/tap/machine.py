@@ -51,7 +51,7 @@ from reader.payments.top_up_voids import card_refund_after, refund_order
 from reader.payments.top_ups import NOT_POSSIBLE, tap_supplement, with_charge_status
 from reader.tap import approvals, cash_payouts, events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.allowance_queue import next_in_queue
-from reader.tap.cancellation import refund_to_replacement
+from reader.tap.cancellation import abandon_refund, refund_to_replacement
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished, Writing
 from reader.tap.staff_actions import handle_staff_event, remind_if_armed
@@ -187,6 +187,10 @@ def _step(state: TapState, event: events.Event, context: TapContext) -> Transiti
         state = replace(state, queue=None)
     if state.cancelled_top_up is not None and isinstance(event, events.Arm | events.VoidLast | WristbandRead):
         state = replace(state, cancelled_top_up=None)
+    if state.cancelled_order is not None and isinstance(event, events.Arm | events.VoidLast):
+        state, forgotten = payment_flow.forget_cancelled_order(state)  # A program that types orders confirms nothing.
+        state, effects = handle_staff_event(state, event, context)
+        return state, (*forgotten, *effects)
     if isinstance(event, events.StaffEvent):
         return handle_staff_event(state, event, context)
     if isinstance(event, Pay | events.TerminalResult):
@@ -499,6 +503,8 @@ def _on_committed(state: TapState, phase: phases.Committing, context: TapContext
 def _on_aborted(state: TapState, phase: Aborting, context: TapContext) -> Transition:
     state, armed = payment_flow.on_tap_aborted(state, phase)
     state = close_intent(state, phase.intent, armed, context)[0]  # The ABORT transaction dropped the stored intent.
+    if phase.reason is AbortReason.REFUND_ABANDONED:
+        return abandon_refund(state, context)
     screen = _abort_screen(phase)
     if state.partial is not None and state.partial.is_aborted:
         return payment_flow.restore_order(state)  # Staff must refund a top-up to the bank card.

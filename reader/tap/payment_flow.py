@@ -8,11 +8,11 @@ The tap machine handles one tap at a time and calls this module when a tap affec
    are then handed back. A cancellation is saved too, and only `wristband` or `part` returns from it to the payment.
 3. A bank card request is never repeated. If the terminal does not report the result, staff read it off the terminal.
    If it reports a charge after staff denied one, staff are warned, however the order was paid since.
-4. A refund follows :mod:`reader.payments.refunds`. Once money has been returned it must be completed; an absent
-   wristband is refunded in the ledger.
+4. A refund follows :mod:`reader.payments.refunds`. Once money has been returned, `cancel` no longer ends it. A part
+   that cannot go back the way it was paid has a :class:`reader.tap.cancellation.WayOut`.
 5. A declined order can be paid by another method for a while, and by wristband only once staff re-arm it.
 6. If power fails before a completed sale was displayed, staff must acknowledge it after the restart. The money to
-   hand back for a cancelled order is displayed again too.
+   hand back for a cancelled order is displayed until they confirm it or enter another order, also after a restart.
 7. A top-up by bank card is saved like a partially paid order (:mod:`reader.payments.top_ups`), and so is the refund
    after its void (:mod:`reader.payments.top_up_voids`).
 8. Vouchers are checked again until the order is complete (:mod:`reader.tap.spent_vouchers`).
@@ -49,6 +49,7 @@ from reader.tap.state import (
     TapState,
     Transition,
     abort,
+    cancellation_notice,
     close_intent,
     notify,
     order_notice,
@@ -260,7 +261,7 @@ def restore_order(state: TapState, context: TapContext | None = None) -> Transit
     if saved is None or saved.order.is_settled:
         return remind_of_unseen_sale(state) or (state, ())
     if saved.is_aborted:
-        return replace(state, partial=None), announce_aborted_order(saved.order)
+        return announce_aborted_order(state, saved.order)
     if saved.is_cancelling:
         phase = Armed(split.void_basket(saved.order), 0 if context is None else context.now_us)
         return remind_of_partial_order(replace(state, phase=phase))
@@ -274,9 +275,12 @@ def restore_order(state: TapState, context: TapContext | None = None) -> Transit
     return remind_of_partial_order(state)
 
 
-def announce_aborted_order(order: CheckoutOrder) -> tuple[Show, SaveOrder]:
-    notice = TapNotice.PART_CREDITED if split.wristband_payments(order) else TapNotice.CANCELLED
-    return Show(order_notice(notice, next_basket(order))), SaveOrder(None)
+def announce_aborted_order(state: TapState, order: CheckoutOrder) -> Transition:
+    return replace(state, partial=None, cancelled_order=order), (Show(cancellation_notice(order)),)
+
+
+def forget_cancelled_order(state: TapState) -> Transition:
+    return replace(state, cancelled_order=None), (SaveOrder(state.partial),)
 
 
 def may_resume(state: TapState, torn: Intent) -> bool:

@@ -82,6 +82,7 @@ class AbortReason(Enum):
     SPENT_ELSEWHERE = "spent elsewhere"
     DECLINED = "declined"
     NOT_SERVED = "not served"
+    REFUND_ABANDONED = "refund abandoned"
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +146,7 @@ def _stays(phase: type[Phase], *event_types: type[Event]) -> Mapping[type[Event]
 TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phase]]]]] = {
     Idle: {
         Arm: frozenset({Idle, Armed, Unfinished}),
-        Cancel: frozenset({Idle, Armed}),
+        Cancel: frozenset({Idle, Armed, Aborting}),
         VoidLast: frozenset({Idle, Armed}),
         Served: frozenset({Idle}),
         NotServed: frozenset({Idle, Aborting}),
@@ -158,7 +159,7 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
     },
     Armed: {
         Arm: frozenset({Idle, Armed, Unfinished}),
-        Cancel: frozenset({Idle, Armed}),
+        Cancel: frozenset({Idle, Armed, Aborting}),
         VoidLast: frozenset({Idle, Armed}),
         Served: frozenset({Idle, Armed}),
         NotServed: frozenset({Idle, Armed}),

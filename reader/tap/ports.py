@@ -105,6 +105,10 @@ class TapVenue(Protocol):
         """Return the balance to show after a tap. `read` is None for a blank wristband."""
         ...
 
+    def shortfall_after(self, read: WristbandRecord, written: WristbandRecord) -> int:
+        """Return what the account has beyond the chip after a tap that followed a cancelled one."""
+        ...
+
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         """Return True if a trusted device has read this record, but no entry commits or aborts its tap."""
         ...

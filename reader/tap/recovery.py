@@ -93,5 +93,7 @@ def ask_about_card_refund(state: TapState, due: Iterable[CardRefund]) -> Transit
     refund = next((refund for refund in due if refund.void not in torn), None)
     if refund is None:
         return state, ()
+    if state.cancelled_order is not None and state.cancelled_order.nonce == refund.void:
+        state = replace(state, cancelled_order=None)  # Its reminder would ask for the same refund again.
     state, effects = restore_order(replace(state, partial=SavedOrder(refund_order(refund))))
     return state, (events.SaveOrder(state.partial), *effects)

@@ -18,6 +18,7 @@ from reader.tap.state import (
     Transition,
     abort,
     armed_notice,
+    cancellation_notice,
     close_intent,
     commit,
     idle_phase,
@@ -42,7 +43,7 @@ def handle_staff_event(state: TapState, event: events.StaffEvent, context: TapCo
         case events.Arm(basket=basket, amends=amends):
             return _arm(state, basket.with_cash_increment(context.cash_increment), amends, context)
         case events.Cancel():
-            return _cancel(state, context)
+            return _cancel(state, event, context)
         case events.VoidLast():
             return _void_last(state, event, context)
         case events.Served() | events.NotServed():
@@ -120,8 +121,10 @@ def _end_order(state: TapState, notice: TapNotice) -> Transition:
     return replace(state, phase=Idle()), (Show(order_notice(notice, basket, previous)),)
 
 
-def _cancel(state: TapState, context: TapContext) -> Transition:
+def _cancel(state: TapState, cancel: events.Cancel, context: TapContext) -> Transition:
     match state.phase:
+        case Armed() | Idle() if state.partial is not None and cancel.abandons_refund:
+            return cancellation.abandon_refund(state, context)
         case Armed() | Idle() if state.partial is not None:
             return cancellation.cancel_partial_order(state, context)
         case Idle(unpaid=Basket() as basket):
@@ -185,6 +188,10 @@ def _on_confirmation(state: TapState, answer: events.Served | events.NotServed, 
         return abort(state, Aborting(phase.intent, AbortReason.NOT_SERVED, phase.armed))
     if (top_up := state.open_question) is not None:
         return torn_credits.record_answer(state, top_up, is_kept=isinstance(answer, events.Served))
+    if state.cancelled_order is not None and isinstance(answer, events.Served):
+        done = replace(cancellation_notice(state.cancelled_order), notice=TapNotice.PAID_SEEN)
+        state, forgotten = payment_flow.forget_cancelled_order(state)
+        return state, (*forgotten, Show(done))
     paid = state.committed_intents
     if isinstance(answer, events.NotServed) or not paid:
         return _disarm(state), (Show(Amber(TapNotice.NOTHING_TO_ANSWER, previous=_previous_order(state))),)

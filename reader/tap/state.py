@@ -13,7 +13,7 @@ from reader.orders.intent import Basket, Intent, OpenIntent, next_basket
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import PendingPayment
-from reader.payments.split import void_basket
+from reader.payments.split import void_basket, wristband_payments
 from reader.payments.table import HANDLERS
 from reader.payments.top_up_voids import CARD_REFUND_DUE
 from reader.tap import events
@@ -48,6 +48,8 @@ class TapState:
     """The torn tap that staff were last told to cancel."""
     queue: Basket | None = None
     """The crew allowance to arm again once its tap is committed."""
+    cancelled_order: CheckoutOrder | None = None
+    """The order whose payments staff must undo. It stays saved until they confirm that, or enter another order."""
 
     @property
     def open_question(self) -> Intent | None:
@@ -165,6 +167,12 @@ def order_notice(notice: AnyNotice, tap: Basket | Intent, previous: PreviousOrde
         *details,
         is_ticket=tap.credit is not None,
     )
+
+
+def cancellation_notice(order: CheckoutOrder) -> Amber:
+    """Name the whole of a cancelled order, with the payments that it had."""
+    notice = TapNotice.PART_CREDITED if wristband_payments(order) else TapNotice.CANCELLED
+    return replace(order_notice(notice, next_basket(replace(order, payments=(), refunds_due=()))), order=order)
 
 
 def notify(state: TapState, notice: AnyNotice, tap: Basket | Intent, note: str = "") -> Transition:

@@ -45,6 +45,7 @@ from reader.tap.ports import TapVenue
 from reader.wristbands.account_usage import (
     deducted_minor,
     is_excess_suspect,
+    shortfall_after,
     unsettled_debits,
     unsettled_in_record_minor,
     usable_after,
@@ -124,6 +125,9 @@ class VenueViews:
 
     def usable_after(self, read: WristbandRecord | None, written: WristbandRecord) -> int:
         return usable_after(self._views.cards, read, written)
+
+    def shortfall_after(self, read: WristbandRecord, written: WristbandRecord) -> int:
+        return shortfall_after(self._views.cards, read, written)
 
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         return is_unposted_write(self._views.cards, card, record_hash)

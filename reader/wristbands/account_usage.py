@@ -84,6 +84,14 @@ def usable_after(cards: WristbandsView, read: WristbandRecord | None, written: W
     return max(0, written.balance - _excess_minor(cards, known))
 
 
+def shortfall_after(cards: WristbandsView, read: WristbandRecord, written: WristbandRecord) -> int:
+    """Return what a chip shows too little after a tap, if the record that it read belongs to a cancelled one."""
+    if not cards.given_up_by(record_hash(read.encode())[:HASH_PREFIX_BYTES]):
+        return 0  # The usual tap has no time for a search for gaps.
+    known = written if _is_known(cards, written) else read
+    return max(0, (balance_at_reader(cards, known).exact_minor or 0) - known.balance)
+
+
 def _is_known(cards: WristbandsView, record: WristbandRecord) -> bool:
     """Return True if a valid tap read or wrote this record, or a device has logged it."""
     digest = record_hash(record.encode())[:HASH_PREFIX_BYTES]

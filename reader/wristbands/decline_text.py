@@ -126,9 +126,9 @@ _SALE: Final = _OfflineAdvice(
 )
 _UNANSWERED: Final[Mapping[Operation, _OfflineAdvice]] = {
     Operation.TOP_UP: _OfflineAdvice(
-        staff=_("Take no money. Send the guest to a till that is online.").vary(by_card="Cancel the top-up."),
+        staff=_("Send the guest to a till that is online.").vary(by_card="Cancel the top-up."),
         attendee=_("Your wristband was not topped up. Please keep your money and try another till."),
-        unknown=_("Take no money. Send the guest to the office.").vary(by_card="Cancel the top-up."),
+        unknown=_("Send the guest to the office.").vary(by_card="Cancel the top-up."),
     ),
     Operation.PAYOUT: _OfflineAdvice(
         staff=_("Do not pay out. Try again later, or send the guest to the office.").vary(
@@ -175,7 +175,7 @@ def check_unanswered(operation: Operation, cause: CheckCause, settlement: Settle
         problem = _("{limit}, and the server has not responded.")
     if settlement.connection is Connection.NO_LEDGER:  # No other register of this site would do better.
         if operation is Operation.TOP_UP:
-            action = _("Take no money. Try again later.").vary(by_card="Cancel the top-up.")
+            action = _("Try again later.").vary(by_card="Cancel the top-up.")
             attendee = _("Your wristband was not topped up. Please keep your money and come back later.")
         elif operation is Operation.SALE:
             attendee = _("Your wristband cannot be checked right now. Please pay another way.")

@@ -194,6 +194,9 @@ class MonitoredVenue:
     def usable_after(self, read: WristbandRecord | None, written: WristbandRecord) -> int:
         return self._inner.usable_after(read, written)
 
+    def shortfall_after(self, read: WristbandRecord, written: WristbandRecord) -> int:
+        return self._inner.shortfall_after(read, written)
+
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         return self._inner.is_unposted_write(card, record_hash)
 

@@ -41,7 +41,7 @@ from reader.tap import checkout as product
 from reader.tap import events
 from reader.tap.machine import TapContext, TapState
 from reader.tap.ports import ReaderIdentity
-from reader.wristbands.account_usage import usable_after
+from reader.wristbands.account_usage import shortfall_after, usable_after
 from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from reader.wristbands.statement import MiniStatement, mini_statement
@@ -390,6 +390,9 @@ class _FakeVenue:
 
     def usable_after(self, read, written):
         return usable_after(self._bar.view, read, written)
+
+    def shortfall_after(self, read, written):
+        return shortfall_after(self._bar.view, read, written)
 
     def is_unposted_write(self, card, record_hash):
         return is_unposted_write(self._bar.view, card, record_hash)

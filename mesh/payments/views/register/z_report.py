@@ -125,8 +125,8 @@ class _Sections:
         if day.out or day.back or day.deposits_minor:
             cups = _("{out} sold, {back} returned").format(out=day.out, back=day.back)
             yield ReportRow(translate(_("Deposits")), (self._money(day.deposits_minor),), translate(cups))
+        yield from self._amounts((_("Included in sales"), -day.taxed_extras_minor))  # Registers put no VAT on tips.
         yield from self._amounts((_("Tips"), day.tips_minor), indent="")
-        yield from self._amounts((_("Included in sales"), -day.taxed_extras_minor))
         yield _row(translate(_("RECEIPTS")), self._money(day.sold_minor), str(day.receipts))
         yield from self._amounts((_("Of which refunds"), -day.refunds_minor))
 

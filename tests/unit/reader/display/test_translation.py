@@ -200,7 +200,7 @@ def test_sentences_are_translated_and_names_are_not(name):
 
 def test_nested_messages_are_translated():
     text = notice_text(Amber(TapNotice.CANCELLED, b"", Operation.TOP_UP, 2000, order=PART_PAID), EUR)
-    german = "Aufladung von EUR 20.00 abgebrochen. Nichts abgebucht. Zurück: EUR 5.00 bar."
+    german = "Aufladung von EUR 20.00 abgebrochen. Zurück: EUR 5.00 bar."
     assert german_texts().translate(text) == german
 
 

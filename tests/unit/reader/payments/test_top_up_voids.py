@@ -251,6 +251,7 @@ def test_abandoned_card_refund_stays_due_without_blocking_the_till(bar):
     void_by_card(bar)
     bar.cancel()
     bar.cancel()
+    bar.served()
     assert (bar.tick(), bar.half) == ([], None)
     top_up(bar, 700, by_card=True)
     report = z_report_lines(day(bar), ReportHeading("Till", str, str), EUR)

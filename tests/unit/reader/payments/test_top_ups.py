@@ -90,6 +90,7 @@ def test_cancelling_asks_for_a_card_refund_even_across_a_restart(world, bar):
     bar.happens(events.Cancel(), killed_before=events.Show)
     assert REFUND_THE_CARD in told(bar.restart())
     assert notices(bar.happens(Pay(WRISTBAND))) == [TapNotice.NOTHING_TO_PAY]
+    bar.served()
     assert bar.restart() == [] and not bar.transactions
 
 
@@ -118,6 +119,7 @@ def test_cancelled_torn_top_up_that_missed_the_wristband_is_refunded(world, bar)
     bar.happens(Pay(CASH))
     assert REFUND_THE_CARD in told(bar.hold(chip))
     assert notices(bar.happens(Pay(WRISTBAND))) == [TapNotice.NOTHING_TO_PAY]
+    bar.served()
     assert bar.restart() == [] and balance(bar, chip) == 100 and not bar.supplements
 
 

@@ -141,6 +141,7 @@ def test_cancelled_order_refunds_each_wristband(world, bar):
     green, screen = bar.hold(first)
     assert greens([green]) and (balance(bar, first), balance(bar, second)) == (2000, 2000)
     assert "Refund EUR 1.00 in cash" in format_line(screen, EUR) and bar.machine.phase == Idle()
+    bar.served()
     assert not bar.sales and bar.half is None and bar.machine.last_sale is None
 
 
@@ -164,6 +165,7 @@ def test_cancellation_waits_for_its_wristband_whatever_intervenes(world, bar):
     bar.now_us += (ORDER_TIMEOUT_S + 1) * 1_000_000
     bar.happens(events.OrderTimedOut())
     assert "Refund EUR 1.00 in cash" in format_line(bar.hold(chip)[-1], EUR)
+    bar.served()
     assert balance(bar, chip) == 2000 and bar.half is None and not bar.sales
 
 
@@ -173,6 +175,7 @@ def test_cash_of_a_cancelled_order_is_asked_for_after_a_power_cut_at_the_last_re
     cancel_split_order(bar, chip)
     bar.hold(chip, killed_before=events.Show)
     assert "Refund EUR 1.00 in cash" in format_line(bar.restart()[-1], EUR)
+    bar.served()
     assert balance(bar, chip) == 2000 and bar.half is None
 
 
@@ -187,6 +190,7 @@ def test_absent_wristband_is_still_refunded_in_the_ledger_after_a_restart(world,
     bar.restart()
     [screen] = bar.cancel()
     assert notices([screen]) == [TapNotice.PART_CREDITED] and "Refund EUR 1.00 in cash" in format_line(screen, EUR)
+    bar.served()
     assert balance(bar, chip) == 2000 and bar.half is None
 
 

@@ -148,6 +148,7 @@ def test_cash_refund_instruction_survives_a_crash(world, bar):
     assert bar.happens(events.Cancel(), killed_before=events.Show) == []
     [screen] = bar.restart()
     assert notices([screen]) == [TapNotice.CANCELLED] and "Refund EUR 4.00 in cash" in format_line(screen, EUR)
+    bar.served()
     assert bar.restart() == [] and bar.half is None and not bar.sales
 
 

@@ -61,7 +61,7 @@ def test_replacement_that_missed_its_reissue_is_not_called_a_copy(world, bar):
     bar.cancel()
     bar.ring(Operation.TOP_UP, 500)
     (red,) = reds(bar.hold(new))
-    assert red.refusal.explanation.startswith("Tap this wristband without an order first")
+    assert red.refusal.explanation.startswith("Return any cash taken. Tap this wristband without an order first")
     assert greens(bar.hold(new))[0].balance_minor == 2000
     bar.ring(Operation.TOP_UP, 500)
     assert greens(bar.hold(new))[0].balance_minor == 2500

@@ -195,7 +195,7 @@ def test_till_takes_no_money_that_could_not_be_spent_there(world, bar):
     chip = world.chip(20_000)
     bar.backing = SettlementStatus(is_reachable=False)
     (red,) = reds(perform(bar, chip, Operation.TOP_UP, 1000))
-    assert "Take no money" in red.refusal.staff and "keep your money" in red.refusal.attendee
+    assert "Return any cash taken" in red.refusal.staff and "keep your money" in red.refusal.attendee
     assert not bar.taps and len(bar.asked) == 1, "a courier may carry the question"
     assert greens(perform(bar, world.chip(14_999), Operation.TOP_UP, 1000))
     bar.backing = SettlementStatus()
@@ -220,6 +220,6 @@ def test_unbacked_balance_needs_an_online_check_before_a_top_up(world, bar):
     assert notices(perform(bar, chip, Operation.TOP_UP, 1000)) == [TapNotice.CHECK_NEEDED]
     bar.backing = replace(bar.backing, check_state=OnlineCheckState.UNKNOWN_THERE)
     (red,) = reds(bar.hold(chip))
-    assert "Take no money" in red.refusal.staff
+    assert "Return any cash taken" in red.refusal.staff
     bar.cancel()
     assert greens(perform(bar, chip, Operation.REFUND, 100)), "what is given back costs the guest nothing"

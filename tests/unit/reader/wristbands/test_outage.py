@@ -36,7 +36,7 @@ def test_top_up_that_could_not_be_spent_is_declined_at_once(bar, spent):
     (red,) = reds(tap(bar, spent, Operation.TOP_UP, 500))
     assert red.refusal.reason is DeclineReason.CHECK_UNANSWERED
     assert red.refusal.explanation == (
-        "Take no money. Try again later. This top-up could not be spent offline, and the ledger is unreachable."
+        "Return any cash taken. Try again later. This top-up could not be spent offline, and the ledger is unreachable."
     )
 
 
@@ -47,7 +47,7 @@ def test_staff_who_have_charged_a_card_are_not_told_to_take_no_money(bar, spent,
     bar.happens(Pay(CARD))
     bar.happens(CardCharged(b"77"))
     shown = told(reds(bar.hold(spent)))
-    assert "Cancel the top-up." in shown and "refund the card" in shown and "Take no money" not in shown
+    assert "Cancel the top-up." in shown and "refund the card" in shown and "Return any cash taken" not in shown
 
 
 def test_top_up_is_not_blamed_on_a_tap_limit_that_it_would_only_reach(world, bar):
