@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import Final, assert_never
 
+from mesh.core.kinds import Operation
 from mesh.limits import SCREEN_TABLETS_MAX, SCREEN_VIEWERS_MAX
 from reader.orders.intent import Basket, Intent
 from reader.orders.operations import TOP_UPS
@@ -94,7 +95,8 @@ class PaymentTracker:
         """Attribute a completed payment to the operator, and return its order's id."""
         if isinstance(result, Green):
             order_id, change_minor, is_sale = order_id_of(result.intent), 0, result.intent.order is not None
-            self.has_receipt = result.intent.order_after is not None and not result.already_paid
+            is_receipted = result.intent.operation is Operation.SALE or result.intent.order_after is not None
+            self.has_receipt = is_receipted and not result.already_paid
         else:
             self.has_receipt = True
             order_id, is_sale = id_in_nonce(result.order.nonce), True

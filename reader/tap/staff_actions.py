@@ -18,7 +18,6 @@ from reader.tap.state import (
     Transition,
     abort,
     armed_notice,
-    cancellation_notice,
     close_intent,
     commit,
     idle_phase,
@@ -189,9 +188,8 @@ def _on_confirmation(state: TapState, answer: events.Served | events.NotServed, 
     if (top_up := state.open_question) is not None:
         return torn_credits.record_answer(state, top_up, is_kept=isinstance(answer, events.Served))
     if state.cancelled_order is not None and isinstance(answer, events.Served):
-        done = replace(cancellation_notice(state.cancelled_order), notice=TapNotice.PAID_SEEN)
         state, forgotten = payment_flow.forget_cancelled_order(state)
-        return state, (*forgotten, Show(done))
+        return state, (*forgotten, Show(Amber(TapNotice.PAID_SEEN)))
     paid = state.committed_intents
     if isinstance(answer, events.NotServed) or not paid:
         return _disarm(state), (Show(Amber(TapNotice.NOTHING_TO_ANSWER, previous=_previous_order(state))),)

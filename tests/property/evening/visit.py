@@ -13,6 +13,7 @@ STEPS_MAX = 80
 POWER_CUT_SHARE = 0.1
 DISK_OPERATIONS_MAX = 16
 _MANNERS = {"in cash": "cash", "by card": "card", "by voucher": "voucher", "by wristband": "wristband"}
+_HAND_BACK = re.compile("Refund |Return the voucher|refund it on the card terminal")
 _TO_THE_GUEST = re.compile(
     r"(?i)refund of|receipt of|payout of|void of|still to refund|refunded before|not refunded"
     r"|as it was paid|that paid:|by voucher: return"
@@ -179,7 +180,8 @@ class Visit:
     async def _respond(self, screen):
         """Take the next step, and return its screens. Return None if the visit is over."""
         name = screen.name
-        if name in {"paid_before_restart", "sold_before_restart"}:
+        hands_back = name == "part_credited" or (name == "cancelled" and _HAND_BACK.search(screen.text))
+        if hands_back or name in {"paid_before_restart", "sold_before_restart"}:
             return await self._type("served")
         if self._is_over or self._prompt is None or name in {"restart", "nothing_to_cancel"}:
             return None

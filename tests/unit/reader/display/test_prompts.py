@@ -51,6 +51,7 @@ BEGINNINGS = {
     "paid in three parts and voided": ([BEER, FRIES], ["part 1", "tap", "cash 1", "card", "charged", "void", "cancel"]),
     "paid by voucher and wristband, voided": ([BEER], [VOUCHER, "tap", "void", "tap", "restart"]),
     "paid by wristband and cash, voided": ([BEER], ["part 1", "tap", "cash", "void", "cash", "restart"]),
+    "one item of a split sale refunded": ([BEER, FRIES], ["part 6", "tap", "cash", "back beer", "cash", "restart"]),
     "cups alone, then voided": ([CUPS_BACK], ["cash", "void"]),
     "cups and a small drink, then voided": ([FRIES, CUPS_BACK], ["card", "charged", "void"]),
     "cups onto a wristband, then voided": ([CUPS_BACK], ["tap", "void"]),

@@ -229,6 +229,8 @@ def test_vat_includes_taxed_deposits_and_excludes_untaxed_lines(bar):
     assert day.turnover.vat_minor == 11_176
     assert day.turnover.gross_minor + day.deposits_minor + day.tips_minor - day.taxed_extras_minor == day.sold_minor
     assert {"19 % 700.00 588.24 111.76", "Total 703.00 591.24 111.76", "Included in sales -200.00"} <= {*report(day)}
+    row = report(day).index("Included in sales -200.00")
+    assert [text.split()[0] for text in report(day)[row - 1 : row + 2]] == ["Deposits", "Included", "Tips"]
 
 
 @pytest.mark.parametrize("order", [1, -1])

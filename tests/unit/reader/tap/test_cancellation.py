@@ -1,0 +1,204 @@
+"""The ways out of a started refund, and what staff are told after a cancellation."""
+
+from dataclasses import replace
+
+import pytest
+
+from mesh.core.kinds import Operation, Role
+from reader.display.panel_parts import Choice, Light
+from reader.display.panels import steady_panel
+from reader.payments.abilities import Abilities
+from reader.payments.handler import Pay
+from reader.tap import events
+from reader.tap.events import TapNotice
+from tests.support.register.checkout import EUR, greens, notices, reds
+from tests.support.register.orders import (
+    BEER,
+    CARD,
+    CASH,
+    FRIES,
+    WRISTBAND,
+    refund_lines,
+    ring,
+    sale_of,
+    settled,
+    shown,
+    tenders,
+    told,
+)
+from tests.support.register.tap_scenarios import balance, scenario
+
+ABANDON = events.Cancel(abandons_refund=True)
+
+
+def panel(bar, **abilities):
+    return steady_panel(bar.machine, EUR, Abilities(**abilities))
+
+
+def pay(bar, payer, amount_minor=None):
+    """Pay or refund the next part by a wristband or another method, and return the last screens."""
+    if payer is CARD:
+        bar.happens(Pay(CARD))
+        return bar.happens(events.CardCharged())
+    if payer is CASH:
+        return bar.happens(Pay(CASH, amount_minor))
+    bar.happens(Pay(WRISTBAND, amount_minor))
+    return bar.hold(payer)
+
+
+def sell(bar, first, second):
+    """Sell 8.00, of which `first` pays 6.00."""
+    ring(bar, BEER, FRIES)
+    pay(bar, first, 600)
+    pay(bar, second)
+
+
+def start_refund(bar, first, second):
+    """Refund 5.00 of that sale, up to the 3.00 that are due to `first`."""
+    sell(bar, first, second)
+    refund_lines(bar, BEER)
+    pay(bar, second)
+
+
+@scenario
+def test_refund_that_waits_for_part_of_a_tap_is_taken_back(world, bar):
+    for method, manner in ((CASH, "in cash"), (CARD, "by card")):
+        chip = world.chip(2000)
+        start_refund(bar, chip, method)
+        assert "type 'abandon'" in told(bar.cancel())
+        bar.restart()
+        assert panel(bar, has_antenna=False).choices == (Choice.ABANDON,)
+        assert panel(bar).abandon_label == "Cancel, take back EUR 2.00"
+        sales = len(bar.sales)
+        assert told(bar.happens(ABANDON)) == f"AMBER  refund of EUR 5.00 cancelled. Take back EUR 2.00 {manner}."
+        assert (panel(bar).amount, panel(bar).attendee) == ("EUR 2.00", "Please return this amount.")
+        bar.served()
+        assert Choice.SALE in panel(bar).choices and len(bar.sales) == sales and balance(bar, chip) == 1400
+
+
+@scenario
+def test_rest_goes_another_way_once_a_wristband_has_had_its_part(world, bar):
+    absent, present = world.chip(2000), world.chip(2000)
+    start_refund(bar, absent, present)
+    assert panel(bar).abandon_label == "Refund EUR 3.00 another way"
+    bar.happens(ABANDON)
+    bar.restart()
+    assert {"cash", "card", "wristband"} <= {*panel(bar).choices} and not panel(bar).abandon_label
+    assert settled(pay(bar, CASH)) and tenders(bar)[-1] == [(WRISTBAND, -200), (CASH, -300)]
+    assert (balance(bar, absent), balance(bar, present)) == (1400, 2000)
+
+
+def test_bar_without_cash_or_cards_finishes_on_the_wristband_that_is_there(world):
+    world.terms = replace(world.terms, returns_deposits=True)
+    bar, absent, present = world.counter("bar", Role.READER), world.chip(2000), world.chip(2000)
+    start_refund(bar, absent, present)
+    bar.happens(ABANDON)
+    assert greens(bar.hold(present)) and (balance(bar, absent), balance(bar, present)) == (1400, 2300)
+
+
+@scenario
+def test_card_that_declines_its_refund_does_not_block_the_register(world, bar):
+    sale = sale_of([BEER, FRIES], [(CARD, 600), (CASH, 200)])
+    bar.restart(last_sale=sale)
+    bar.void_last()
+    pay(bar, CASH)
+    bar.happens(Pay(CARD))
+    bar.happens(events.CardNotCharged())
+    assert panel(bar).choices == ("card", Choice.ABANDON)
+    assert "Take back EUR 2.00 in cash" in told(bar.happens(ABANDON)) and bar.machine.last_sale == sale
+
+
+@scenario
+def test_cash_that_is_due_needs_a_way_out_only_if_the_bar_has_none(world, bar):
+    ring(bar, BEER, FRIES)
+    pay(bar, CASH, 200)
+    pay(bar, CARD)
+    bar.void_last()
+    pay(bar, CARD)
+    assert panel(bar).choices == ("cash",), "handing over cash cannot fail"
+    no_cash = panel(bar, methods=frozenset({CARD}), has_open_drawer=False)
+    assert no_cash.abandon_label == "Cancel, take back EUR 6.00"
+
+
+@scenario
+def test_abandoning_aborts_a_torn_part_so_that_it_is_not_paid_twice(world, bar):
+    for is_armed in (False, True):
+        chip = world.chip(2000)
+        start_refund(bar, chip, CASH)
+        bar.hold(chip, away_after_write=True)
+        bar.cancel()
+        if is_armed:
+            bar.happens(Pay(WRISTBAND))
+        sales = len(bar.sales)
+        assert "Take back EUR 2.00 in cash" in told(bar.happens(ABANDON))
+        assert not greens(bar.hold(chip)) and not bar.stored
+        assert len(bar.sales) == sales and balance(bar, chip) == 1400
+        bar.sale(100)
+        assert greens(bar.hold(chip))[0].balance_minor == 1300
+
+
+@scenario
+def test_refund_to_an_account_is_never_green(world, bar):
+    chip, lacks = world.chip(2000), "The wristband lacks EUR 6.00 until a till uses Sync balance."
+    sell(bar, chip, CASH)
+    bar.void_last()
+    pay(bar, CASH)
+    assert (panel(bar).choices, panel(bar).abandon_label) == ((Choice.ABANDON,), "Credit EUR 6.00 to account")
+    [result] = settled(bar.happens(ABANDON))
+    assert shown(result).light is Light.AMBER and lacks in told([result]) and balance(bar, chip) == 2000
+    assert shown(result).staff == f"Refunded: EUR 2.00 in cash, EUR 6.00 to the account. {lacks}"
+
+    sell(bar, world.chip(2000), CASH)
+    bar.void_last()
+    pay(bar, CASH)
+    bar.restart()
+    bar.happens(ABANDON, killed_before=events.Show)
+    assert lacks in told(bar.restart()) and lacks in panel(bar).staff
+
+
+@scenario
+def test_last_tap_of_a_refund_names_an_earlier_part_that_only_an_account_got(world, bar):
+    present = world.chip(2000)
+    ring(bar, BEER, FRIES)
+    pay(bar, present, 300)
+    pay(bar, world.chip(2000), 400)
+    pay(bar, CASH)
+    bar.void_last()
+    pay(bar, CASH)
+    bar.happens(ABANDON)
+    [result] = greens(bar.hold(present))
+    assert shown(result).light is Light.AMBER and "lacks EUR 4.00" in shown(result).staff
+
+
+@scenario
+def test_cash_to_hand_back_stays_until_it_is_confirmed_or_another_order_is_typed(world, bar):
+    for go_on in (bar.served, lambda: ring(bar, BEER)):
+        ring(bar, BEER, FRIES)
+        pay(bar, CASH, 500)
+        assert told(bar.cancel()) == "AMBER  sale of EUR 8.00 cancelled. Refund EUR 5.00 in cash."
+        assert notices(bar.restart()) == [TapNotice.CANCELLED]
+        assert (panel(bar).light, panel(bar).amount, panel(bar).choices) == (Light.AMBER, "EUR 5.00", (Choice.SERVED,))
+        go_on()
+        assert bar.restart() == [] and bar.half is None
+
+
+@pytest.mark.parametrize("operation", [Operation.TOP_UP, Operation.ISSUE])
+def test_cash_of_a_top_up_that_fails_goes_back(world, bar, operation):
+    bar.ring(operation, 90_000)
+    assert reds(bar.hold(world.chip(0)))[0].refusal.staff.startswith("Return any cash taken.")
+    for ending in (events.Cancel(), events.OrderTimedOut()):
+        bar.ring(operation, 2000)
+        assert "Return any cash taken." in told(bar.happens(ending))
+
+
+@scenario
+def test_payment_after_a_cancelled_write_says_that_the_chip_shows_too_little(world, bar):
+    for trouble, shortfall_minor in (({"away_after_write": True}, 500), ({"torn_after": 10}, 0)):
+        chip = world.chip(2000)
+        ring(bar, BEER)
+        bar.hold(chip, **trouble)
+        bar.cancel()
+        ring(bar, BEER)
+        [green] = greens(bar.hold(chip))
+        assert (green.balance_minor, balance(bar, chip)) == (1500 - shortfall_minor, 1500)
+        assert ("shows EUR 5.00 too little" in shown(green).staff) == bool(shortfall_minor)
