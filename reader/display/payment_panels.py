@@ -24,7 +24,7 @@ from reader.orders.operations import OPERATIONS, PAYS_GUEST, TOP_UPS
 from reader.orders.order import CheckoutOrder
 from reader.payments.abilities import Abilities
 from reader.payments.handler import PendingPayment
-from reader.payments.table import HANDLERS, payment_choices
+from reader.payments.table import HANDLERS, payment_choices, takes_cards
 from reader.payments.top_up_voids import CARD_REFUND_DUE
 from reader.payments.top_ups import ARM_AGAIN, CASH_OR_CARD, TAP_CONFIRMS
 from reader.payments.voucher import is_limited_to_goods
@@ -60,7 +60,7 @@ def open_order_panel(
     is_armed = isinstance(phase, Armed)
     is_declined = not is_armed and not basket.asks_method
     ways_to_pay = payment_choices(basket, abilities, is_armed=is_armed)
-    label = "" if order is None else _abandon_label(order, currency, has_choices=bool(ways_to_pay))
+    label = "" if order is None else _abandon_label(order, currency, abilities, has_choices=bool(ways_to_pay))
     cancel = () if is_started_refund(order) else (Choice.CANCEL,)
     ways_out = (Choice.ABANDON,) if label else cancel
     choices = (*ways_to_pay, *ways_out, *(new_orders if is_declined else ()))
@@ -83,7 +83,7 @@ def open_order_panel(
     )
 
 
-def _abandon_label(order: CheckoutOrder, currency: Currency, *, has_choices: bool) -> str:
+def _abandon_label(order: CheckoutOrder, currency: Currency, abilities: Abilities, *, has_choices: bool) -> str:
     """Name the way out of a started refund. Empty if it needs none: handing over cash or a voucher cannot fail."""
     if has_choices and order.required_method in {PaymentMethod.CASH, PaymentMethod.VOUCHER}:
         return ""
@@ -93,9 +93,11 @@ def _abandon_label(order: CheckoutOrder, currency: Currency, *, has_choices: boo
             return _("Credit {amount} to account").format(amount=due)
         case WayOut.TAKE_BACK:
             return _("Cancel, take back {amount}").format(amount=payments_total_text(order.payments, currency))
-        case WayOut.OTHER_METHOD:
+        case WayOut.OTHER_METHOD if (
+            abilities.takes_cash or takes_cards(abilities) or abilities.can_tap(Operation.REFUND)
+        ):
             return _("Refund {amount} another way").format(amount=due)
-        case None:
+        case _:
             return ""
 
 
@@ -207,6 +209,8 @@ def _partially_paid(
     by_tap = is_armed and basket.refund_method is None and abilities.can_tap(basket.operation) and not limit
     if order.total_minor < 0:
         staff = give_back_text(basket, currency, abilities) or _("Refunded: {payments}.").format(payments=payments)
+        if by_tap and order.required_method is PaymentMethod.WRISTBAND:
+            staff = _("Tap the wristband that paid.")  # Or staff would take the only button for the next step.
         attendee: str = _("Tap your wristband.") if by_tap else _("One moment, please.")
         return Panel(Light.PLAIN, _("STILL TO REFUND"), "", attendee, staff, progress=progress)
     split, last = prompts.split_prompt(basket, currency, abilities), order.payments[-1]

@@ -7,6 +7,8 @@
 4. If the guest owes money, the sale's last method is proposed for all of it. Staff may choose another.
 5. At an event with crew allowances, part of a sale with deposits or tips returns to wristbands first. Otherwise an
    allowance would end up paying those.
+6. At any other event, a wristband that gets only a part of its tap back comes before the other wristbands. If it is
+   absent, the refund can then still be cancelled, whereas the ledger can refund the others without them.
 """
 
 from collections.abc import Iterable, Sequence
@@ -74,7 +76,14 @@ def _allocate_to_payments(
             due.append(_reverse(payment, amount))
             remaining -= amount
     # An uncovered rest needs a tender of its own in the SALE entry.
-    return tuple(due[-(SALE_TENDERS_MAX - bool(remaining)) :])
+    due = due[-(SALE_TENDERS_MAX - bool(remaining)) :]
+    return tuple(due) if has_allowances else _with_partial_taps_first(due)
+
+
+def _with_partial_taps_first(due: Sequence[OrderPayment]) -> tuple[OrderPayment, ...]:
+    """Apply rule 6. The other methods keep their places."""
+    taps = iter(sorted((part for part in due if part.card), key=lambda part: bool(part.written_hash)))
+    return tuple(next(taps) if part.card else part for part in due)
 
 
 def _merge_cash(payments: Sequence[OrderPayment]) -> list[OrderPayment]:

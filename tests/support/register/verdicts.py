@@ -17,6 +17,7 @@ from reader.display.panels import steady_panel, transient_panel
 from reader.messages import NOT_CHARGED
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
+from reader.payments.top_ups import RETURN_CASH
 from reader.tap.events import Amber, TapNotice
 from reader.wristbands import decline_text
 from reader.wristbands.interrupted_credits import IS_IN_ACCOUNT, WILL_BE_SETTLED
@@ -63,7 +64,8 @@ def _of_scenarios():
         screens = run_effects(counter, *arguments)
         steady = steady_panel(counter.machine, EUR, Abilities())
         transients = filter(None, (transient_panel(screen, EUR) for screen in screens))
-        panels.extend([steady, *(replace(panel, choices=steady.choices) for panel, _seconds in transients)])
+        buttons = {"choices": steady.choices, "abandon_label": steady.abandon_label}
+        panels.extend([steady, *(replace(panel, **buttons) for panel, _seconds in transients)])
         return screens
 
     with patch.object(Counter, "_all", record):
@@ -132,6 +134,9 @@ def _of_online_checks():
             *(decline_text.check_refused(operation, one) for one in CheckVerdict if one in decline_text._VERDICTS),
         ]
         yield from (_decline(*_texts(text)) for text in texts)
+        if operation is Operation.TOP_UP:
+            for text in texts:
+                yield replace(_decline(*_texts(text)), staff=sentences(RETURN_CASH, text.staff), choices=())
 
 
 def _of_other_declines(panels):

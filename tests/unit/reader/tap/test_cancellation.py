@@ -7,8 +7,10 @@ import pytest
 from mesh.core.kinds import Operation, Role
 from reader.display.panel_parts import Choice, Light
 from reader.display.panels import steady_panel
+from reader.orders.intent import next_basket
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
+from reader.payments.refunds import plan_refund
 from reader.tap import events
 from reader.tap.events import TapNotice
 from tests.support.register.checkout import EUR, greens, notices, reds
@@ -18,7 +20,6 @@ from tests.support.register.orders import (
     CASH,
     FRIES,
     WRISTBAND,
-    refund_lines,
     ring,
     sale_of,
     settled,
@@ -53,10 +54,10 @@ def sell(bar, first, second):
     pay(bar, second)
 
 
-def start_refund(bar, first, second):
+def start_refund(bar, first, second, **options):
     """Refund 5.00 of that sale, up to the 3.00 that are due to `first`."""
     sell(bar, first, second)
-    refund_lines(bar, BEER)
+    bar.happens(events.Arm(next_basket(plan_refund(bar.machine.last_sale, b"r" * 16, [BEER], **options))))
     pay(bar, second)
 
 
@@ -77,9 +78,19 @@ def test_refund_that_waits_for_part_of_a_tap_is_taken_back(world, bar):
 
 
 @scenario
+def test_part_of_a_tap_is_refunded_first_so_that_either_wristband_may_be_absent(world, bar):
+    first, second = world.chip(2000), world.chip(2000)
+    start_refund(bar, first, second)
+    assert Choice.CANCEL in panel(bar).choices and balance(bar, second) == 1800
+    bar.hold(first)
+    assert panel(bar).staff == "Tap the wristband that paid."
+    assert settled(bar.happens(ABANDON)) and (balance(bar, first), balance(bar, second)) == (1700, 2000)
+
+
+@scenario
 def test_rest_goes_another_way_once_a_wristband_has_had_its_part(world, bar):
     absent, present = world.chip(2000), world.chip(2000)
-    start_refund(bar, absent, present)
+    start_refund(bar, absent, present, has_allowances=True)
     assert panel(bar).abandon_label == "Refund EUR 3.00 another way"
     bar.happens(ABANDON)
     bar.restart()
@@ -91,7 +102,7 @@ def test_rest_goes_another_way_once_a_wristband_has_had_its_part(world, bar):
 def test_bar_without_cash_or_cards_finishes_on_the_wristband_that_is_there(world):
     world.terms = replace(world.terms, returns_deposits=True)
     bar, absent, present = world.counter("bar", Role.READER), world.chip(2000), world.chip(2000)
-    start_refund(bar, absent, present)
+    start_refund(bar, absent, present, has_allowances=True)
     bar.happens(ABANDON)
     assert greens(bar.hold(present)) and (balance(bar, absent), balance(bar, present)) == (1400, 2300)
 
