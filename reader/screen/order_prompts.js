@@ -30,8 +30,8 @@ export function confirmTopUp(app, amount, proceed, retype = () => {}) {
 // Pass an amount to `done`. One above `limit()` may have an extra digit, so staff confirm it first.
 export function askAmount(app, title, done, limit = () => Infinity, labels = TEXTS.largeAmount, options = {}) {
   const retype = () => askAmount(app, title, done, limit, labels, options);
-  const check = (amount) => {
-    if (toMinor(amount) <= limit()) done(amount);
+  const check = async (amount) => {
+    if (toMinor(amount) <= (await limit())) done(amount);
     else confirmAmount(app.desk, labels, amount, () => done(amount), retype);
   };
   app.desk.ask(title, "amount", TEXTS.ok, check, options);
@@ -43,12 +43,10 @@ export function askTip(app) {
 }
 
 // The question does not state the expected cash, which stays hidden until the count.
-export async function askCashOut(app) {
-  const { side } = app.desk;
-  const expected = (await fetchJson("/drawer"))?.expected_minor ?? largeCashMinor(app);
-  if (app.desk.side !== side) return; // Staff have gone on to something else.
+export function askCashOut(app) {
+  const expected = async () => (await fetchJson("/drawer"))?.expected_minor ?? Infinity;
   const takeOut = (amount) => app.do(`take out ${amount}`);
-  askAmount(app, TEXTS.ask.takeOut, takeOut, () => expected, TEXTS.aboveDrawer);
+  askAmount(app, TEXTS.ask.takeOut, takeOut, expected, TEXTS.aboveDrawer);
 }
 
 function confirmAmount(desk, labels, amount, proceed, retype) {

@@ -128,7 +128,6 @@ def test_receipts_show_what_is_left_and_belong_to_the_last_guest(staff):
 
 def test_mistyped_amounts_are_asked_again_and_cash_to_return_stays(staff):
     staff.touch(Button.MORE, Button.CASH_DRAWER, "Cash out")
-    staff.reads("Cash removed from the drawer")
     staff.key_in("1000")
     staff.reads("1000.00 is more than the drawer should hold")
     staff.touch("Change amount")

@@ -44,7 +44,7 @@ def test_page_asks_for_a_cashier_and_then_for_a_supervisor(tmp_path, require_pro
 
         staff.touch(Button.MORE, Button.WRISTBANDS, "Credit without receipt")
         staff.type("400")
-        staff.touch("OK", "Goodwill")
+        staff.touch("OK", "Yes, 400.00 is correct", "Goodwill")
         enter(staff, "Supervisor's PIN: Credit (goodwill) EUR 400.00", "8264", "Approve")
         staff.sees("plain", "CREDIT")
         bar.present()
