@@ -44,7 +44,7 @@ export function askTip(app) {
 
 // The question does not state the expected cash, which stays hidden until the count.
 export function askCashOut(app) {
-  const expected = async () => (await fetchJson("/drawer"))?.expected_minor ?? Infinity;
+  const expected = async () => (await fetchJson("/drawer"))?.expected_minor ?? largeCashMinor(app);
   const takeOut = (amount) => app.do(`take out ${amount}`);
   askAmount(app, TEXTS.ask.takeOut, takeOut, expected, TEXTS.aboveDrawer);
 }
