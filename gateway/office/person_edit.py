@@ -4,15 +4,20 @@ The form sends each cell twice: as typed, and as it was first shown. Only the di
 list, so changes from elsewhere survive.
 """
 
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from typing import Final
 
 from gateway.office.handlers import Submission
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
 from mesh.office.list_table import ListTable
 from mesh.office.spreadsheets.grid import quoted
-from mesh.office.spreadsheets.staff import NEW_PIN
+from mesh.office.spreadsheets.staff import NEW_PIN, PIN_DIGITS_MAX, PIN_DIGITS_MIN
+
+_PIN: Final = re.compile(f"[0-9]{{{PIN_DIGITS_MIN},{PIN_DIGITS_MAX}}}")
+"""Stricter than the parser of files, which restores the leading zeros that a spreadsheet has dropped."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +36,8 @@ class PersonEdit:
         changes = {column: form.text(column) for column in shown if form.text(column) != shown[column]}
         if "name" in shown and not form.text("name"):
             raise LocalError("enter a name. Nothing was published")
+        if "pin" in changes and not _PIN.fullmatch(changes["pin"]):
+            raise LocalError(f"a PIN must have {PIN_DIGITS_MIN} to {PIN_DIGITS_MAX} digits. Nothing was published")
         if form.flag("new_pin"):
             changes.setdefault("pin", NEW_PIN)
         return cls(form.text("row"), shown, changes, is_removal=False)

@@ -10,6 +10,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.device_name import plain_name
 from mesh.core.text import format_list
 from mesh.errors import LocalError
+from mesh.limits import VENUE_NAME_CHARS_MAX
 from mesh.office.location import remember_venue
 from mesh.office.seller import ONE_COMPANY, require_fiscal_vat_number, seller_changes
 from mesh.office.state import load_office
@@ -62,6 +63,13 @@ class ChangedSettings:
 
 def new_event_fields(name: str, currency: str, zones: Iterable[str], cap: str, rounding: str | None) -> ConfigFields:
     """Return the configuration for `create_venue`, or raise `LocalError`."""
+    name = plain_name(name)
+    if not 1 <= len(name) <= VENUE_NAME_CHARS_MAX:
+        raise LocalError(
+            f"an event's name must have 1 to {VENUE_NAME_CHARS_MAX} characters, not {len(name)}. Nothing was created"
+        )
+    if not name.isprintable():
+        raise LocalError("an event's name must be one line, without tabs or control characters. Nothing was created")
     money = known_currency(currency)
     cap_minor = PER_TAP_CAP.parse(money, cap)
     increment = default_increment(money) if rounding is None else CASH_ROUNDING.parse(money, rounding)

@@ -117,6 +117,7 @@ def check_pages(tmp_path, candidates):
             browser.get("/devices/bars"), "/devices/bars", name=names["bar"], new=None, register=names["device"]
         )
         page = browser.submit(browser.get("/traders"), "/traders/assign", trader=names["trader"], bar=names["bar"])
+        page = browser.confirm(page)
         due = browser.submit(page, "/traders/due")
         statements = browser.submit(page, "/traders/statements")
         pages = dict(browser.walk(*routes)) | {"due": due}

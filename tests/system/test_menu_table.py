@@ -6,13 +6,12 @@ import trio
 from mesh.office.state import load_office
 from tests.support.browser.accessibility import inspect_page
 from tests.support.browser.chromium import Chromium
-from tests.support.browser.office import OfficeUser, form_for
+from tests.support.browser.office import CONTROL, OfficeUser, form_for
 from tests.support.menu import MENU, MenuTable
 from tests.support.office import running_office
 from tests.support.processes.deployment import create_office
 
 pytestmark = pytest.mark.full
-CONTROL = 2
 FOOD = [f"Dish {number}" for number in range(1, 18)]
 
 
@@ -43,6 +42,106 @@ def go_back(user):
     """Press the browser's Back button."""
     history = user.tab.call("Page.getNavigationHistory")
     user.tab.call("Page.navigateToHistoryEntry", entryId=history["entries"][history["currentIndex"] - 1]["id"])
+
+
+def cell(row, column):
+    return f".menu tbody tr:nth-child({row}) [data-column={column}]"
+
+
+def table(user, *columns):
+    """Return these cells of each row but the blank one at the end."""
+    read = f"(row) => {list(columns)}.map((column) => row.querySelector(`[data-column=${{column}}]`).value)"
+    return user.tab.run(f"[...document.querySelectorAll('.menu tbody tr')].slice(0, -1).map({read})")
+
+
+def test_pasted_cells_fill_the_table_from_any_column(user):
+    user.paste("#new-product", 'Beer\t4.50\t19\r\n"Pizza\n12"""\t9\t7\r\n\r\n')
+    assert table(user, "product", "price", "vat") == [["Beer", "4.50", "19"], ['Pizza 12"', "9", "7"]]
+    user.paste(cell(2, "price"), "5\n120\n")
+    user.paste(cell(3, "product"), "Hamper\n")
+    user.paste(cell(1, "category"), "Drink\tCup\nFood\t\n")
+    assert table(user, "product", "price", "category") == [
+        ["Beer", "4.50", "Drink"],
+        ["Cup", "", ""],
+        ['Pizza 12"', "5", "Food"],
+        ["Hamper", "120", ""],
+    ]
+    user.paste(cell(2, "price"), "2")
+    preview(user)
+    text = user.see("Cup becomes a deposit")
+    assert "120.00" in text and "5120" not in text
+
+
+def test_pasted_header_names_the_columns(user):
+    user.paste("#new-product", "Artikel\tMwSt. (%)\tPrice (net)\tPreis in EUR\tStaff price\nBier\t19\t4\t4,76\t3\n")
+    assert table(user, "product", "price", "vat", "staff") == [["Bier", "4,76", "19", "3"]]
+    assert user.see_element("#pasted") == "Pasted 1 row, by their headings. Left out: Price (net)."
+    user.see_element(cell(1, "staff"))
+    user.paste(cell(1, "price"), "Price\n6\n")
+    assert table(user, "product", "price") == [["Bier", "6"]]
+
+
+def test_paste_that_does_not_fit_changes_nothing(user):
+    user.add_products(("Tea", "2"))
+    for column, text, cause in (
+        ("product", "Dish\t5\n" * 501, "501 rows, but the limit is 500"),
+        ("price", '"5\n120"\n', "several values: 5 and 120"),
+        ("bars", "Main\tBeach\n", 'no column for "Beach"'),
+        ("deposit", "Cup\tBeach\n", 'yes or no, not "Beach"'),
+    ):
+        user.paste(cell(1, column), text)
+        assert cause in user.see_element("#pasted.error")
+        assert table(user, "product", "price", "deposit", "bars") == [["Tea", "2", "", ""]]
+    user.paste(cell(1, "product"), "".join(f"Dish {number}\t5\n" for number in range(500)))
+    preview(user)
+    user.see("500 products")
+
+
+def test_column_of_numbers_is_not_joined_in_another_form(user):
+    user.activate("#create-vouchers summary")
+    user.paste("[name=worth]", "5\n120\n")
+    assert user.tab.run("document.activeElement.value") == ""
+    assert "several numbers" in user.tab.run("document.activeElement.validationMessage")
+    user.tab.press("5")
+    assert user.tab.run("document.activeElement.validity.valid")
+
+
+def test_drafts_outlast_their_previews_until_they_are_confirmed_or_discarded(user):
+    user.add_products(("Tea", "2"))
+    assert user.would_be_asked()
+    preview(user)
+    user.open("/sales")
+    user.see("Not confirmed yet: Publish the price list")
+    assert inspect_page(user.tab) == []
+
+    user.tab.navigate(user.tab.run("location.origin") + "/lists/person")
+    user.fill("/lists/person", name="Ann")
+    assert user.would_be_asked()
+    user.submit("/lists/person")
+    user.open("/lists")
+    user.see("Not published yet")
+    assert table(user, "product", "price") == [["Tea", "2"]] and user.would_be_asked()
+    preview(user)
+    user.confirm()
+
+    user.go(".notice.draft a")
+    assert user.tab.run("document.querySelector('[name=name]').value") == "Ann" and user.would_be_asked()
+    user.go("a[data-discard]")
+    assert "Not confirmed yet" not in user.see("No staff list yet") and not user.would_be_asked()
+
+    user.add_products(("Cola", "3"))
+    preview(user)
+    user.open("/sales")
+    user.activate(".notice.draft button")
+    user.open("/lists")
+    assert table(user, "product") == [["Tea"]]
+
+
+def test_refused_pin_is_explained_and_the_name_is_kept(user):
+    user.follow("/lists/person")
+    user.submit("/lists/person", name="Ann", pin="12")
+    assert "4 to 8 digits" in user.see_element("#form-error")
+    assert user.tab.run("document.querySelector('[name=name]').value") == "Ann"
 
 
 def test_deposit_can_be_entered_before_its_drink(user):

@@ -144,6 +144,7 @@ def revoke_and_close(event):
     for bar in ("Bar A", "Bar B"):
         user.toggle("/traders/assign", "bar", bar)
     user.submit("/traders/assign", rate="10")
+    user.confirm()
     for bar in (event.a, event.b):
         bar.request("close", "closed")
     eventually(lambda: night(event.venue / "manager")["is_complete"])

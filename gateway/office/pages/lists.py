@@ -27,7 +27,7 @@ from mesh.core.device_name import matches_search
 from mesh.core.text import format_count, format_list
 from mesh.dashboard.text import natural_order
 from mesh.errors import LocalError
-from mesh.limits import PRICES_CSV_BYTES_MAX, STAFF_CSV_BYTES_MAX
+from mesh.limits import PRICES_CSV_BYTES_MAX, PRODUCTS_MAX, STAFF_CSV_BYTES_MAX
 from mesh.office.list_import import (
     ListSource,
     PricePreview,
@@ -37,6 +37,7 @@ from mesh.office.list_import import (
 )
 from mesh.office.list_table import ListTable, price_table, staff_table
 from mesh.office.sold_out import describe_product, set_sold_out, sold_out_products, sold_out_warnings
+from mesh.office.spreadsheets.columns import heading_keys
 from mesh.office.state import load_office
 from mesh.office.voucher_batches import batch_ids, load_batch
 from mesh.payments.entries.catalogue import Catalogue, Product
@@ -90,6 +91,8 @@ def lists(visit: Visit) -> Page:
         prices=[row for row in prices if matches(*row[1:])],
         has_prices=bool(prices),
         menu_for=partial(menu, versions["prices"]),
+        products_max=PRODUCTS_MAX,
+        headings_of=heading_keys,
         matches=matches,
         sold_out_warnings=sold_out_status,
         sold_out={

@@ -36,6 +36,17 @@ def _at_office[Result](form: Submission, work: Callable[[TraderOffice], Awaitabl
     return trio.run(at_office, form.venue, work)[0]
 
 
+def _reviewed(form: Submission, button: str, action: Callable[..., Awaitable[list[str]]]) -> Done:
+    """Run an action that has a `review`, with a preview."""
+
+    def review(book: TraderBook, lines: list[str]) -> None:
+        # While bars sell, each confirmation would find other amounts. Only another request or record outdates it.
+        shown = form.data.kept.setdefault(f"{book.count_records()} {lines[0]}", lines)
+        form.confirm("text_preview.html", button=button, title=f"{button}?", lines=shown)
+
+    return Done(*_at_office(form, lambda office: action(office, review=partial(review, office.book))))
+
+
 @routes.page("/traders")
 def traders(visit: Visit) -> Page:
     with visit.replica() as replica:
@@ -89,21 +100,23 @@ def assign(form: Submission) -> Done:
     if form.flag("unassign"):
         if not bars:
             raise LocalError("select at least one bar. Nothing was changed")
-        return Done(*_at_office(form, lambda office: actions.unassign(office, bars, nights)))
+        return _reviewed(form, "Take the bars back", partial(actions.unassign, bars=bars, nights=nights))
     rate, vat_rate = (drafts.parse_rate(form.text(name)) if form.text(name) else None for name in ("rate", "vat_rate"))
     name, is_on_net = form.text("trader"), {"net": True, "gross": False}.get(form.text("base"))
     work = partial(
         actions.assign, name=name, bars=bars, nights=nights, rate=rate, vat_rate=vat_rate, is_on_net=is_on_net
     )
     details = form.text("address") or None, form.text("vat_number") or None
-    return Done(*_at_office(form, partial(work, address_and_vat_number=details)))
+    button = "Assign the bars" if bars else "Change the commission"
+    return _reviewed(form, button, partial(work, address_and_vat_number=details))
 
 
 @routes.action("/traders/pay", "Recording the payment", first=SETTLE_FIRST)
 def pay(form: Submission) -> Done:
     name, amount, day = form.text("trader"), form.text("amount"), parse_day(form.text("day"))
-    flags = {"received": form.flag("received"), "again": form.flag("again")}
-    return Done(*_at_office(form, lambda office: actions.pay(office, name, amount, day, **flags)))
+    received = {"yes": True, "no": False}.get(form.text("received"))
+    work = partial(actions.pay, name=name, amount=amount, day=day, received=received, again=form.flag("again"))
+    return _reviewed(form, "Record the payment", work)
 
 
 def _confirm_takings(form: Submission, lines: list[str]) -> None:

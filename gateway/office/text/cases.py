@@ -19,6 +19,7 @@ from mesh.payments.remedies import ChangeLimits, ShowCase, advise, replace_at_ti
 from mesh.payments.views.wristbands.cases import DoubleSpendCase, branch_name
 from mesh.payments.views.wristbands.charges import ChargeDraft
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.payouts import paid_out_minor
 from mesh.payments.views.wristbands.risk import Risk
 
 type _Money = Callable[[int], str]
@@ -260,31 +261,29 @@ def proof_lines(proof: Fields) -> Iterator[str]:
 
 
 def describe_guests_share(recorded: RecordedAnswer) -> str:
-    reimbursed_minor = recorded.decision.after.credited_minor if recorded.decision else 0
     money = recorded.currency.format
-    share = _describe_share(recorded.card, reimbursed_minor, recorded.draft.charge, recorded.draft.balances, money)
+    share = _describe_share(recorded.card, recorded.decision, recorded.draft.charge, recorded.draft.balances, money)
     held = f", less up to {money(recorded.held_back_minor)} for a previous one" if recorded.held_back_minor else ""
     return f"{share}{held}."
 
 
 def summarise_decision(recorded: RecordedDecision) -> str:
-    case = recorded.after
     money = recorded.currency.format
-    return _describe_share(case.card, case.credited_minor, recorded.charge, recorded.guest_balances, money) + "."
+    return _describe_share(recorded.before.card, recorded, recorded.charge, recorded.guest_balances, money) + "."
 
 
 def summarise_charge(charge: ChargeDraft) -> str:
-    return _describe_share(charge.replaced.card, 0, charge, charge.balances, charge.currency.format) + "."
+    return _describe_share(charge.replaced.card, None, charge, charge.balances, charge.currency.format) + "."
 
 
 def _describe_share(
     card: bytes,
-    reimbursed_minor: int,
+    decision: RecordedDecision | None,
     charge: ChargeDraft | None,
     balances: Mapping[bytes, tuple[int, int]],
     money: _Money,
 ) -> str:
-    effects = [f"gets {money(reimbursed_minor)} back from the venue"] if reimbursed_minor else []
+    effects = [] if decision is None else list(_describe_reimbursement(decision))
     if charge is not None and charge.amount_minor:
         effects.append(f"is charged {money(charge.amount_minor)}")
     left = [
@@ -292,6 +291,25 @@ def _describe_share(
     ]
     effects.append(f"ends up with {' and '.join(left) or 'no balance'}")
     return f"The guest of wristband {wristband_number(card)} {', and '.join(effects)}"
+
+
+def _describe_reimbursement(recorded: RecordedDecision) -> Iterator[str]:
+    """Say what this decision changes. An earlier one may have reimbursed the guest already."""
+    money = recorded.currency.format
+    earlier_minor, total_minor = recorded.before.credited_minor, recorded.after.credited_minor
+    added_minor = total_minor - earlier_minor
+    gains = any(after > max(0, before) for before, after in recorded.guest_balances.values())
+    if added_minor > 0 and not gains and recorded.balances[0] < 0:
+        yield f"gets nothing back, because the venue's {money(added_minor)} cancels a debt"
+    elif added_minor > 0:
+        yield f"gets {'a further ' if earlier_minor else ''}{money(added_minor)} back from the venue"
+    elif added_minor < 0:
+        yield f"loses {money(-added_minor)} that the venue had reimbursed"
+    elif total_minor:
+        is_refusal = recorded.draft.decision.action is CaseAction.WRITE_OFF and not recorded.draft.decision.is_deferred
+        paid = "was paid out and " if paid_out_minor(recorded.before.account.payouts) else ""
+        reason = f", which {paid}cannot be taken back" if is_refusal else ""
+        yield f"keeps the {money(total_minor)} that the venue has already reimbursed{reason}"
 
 
 def answer_lines(recorded: RecordedAnswer) -> Iterator[str]:

@@ -78,13 +78,20 @@ def plan_purchase_refund(
         purchase=purchase,
     )
     seller = TraderBook.read(holdings).holder(register.serial, draft.night, current_night(nights).number, bar)
-    summary = (
-        f"Wristband {wristband_number(holders_of(views.cards, card)[-1])} gets {config.currency.format(amount_minor)} "
-        f"back from {seller or 'the organiser'}, for a purchase at {bar or register.name}."
-    )
-    warnings = filter(is_caution, check_balance(holdings, card, amount_minor))
-    plan = make_plan(views, [with_bar(views, register, draft, bar)], notes=[_how_to_collect(holdings), *warnings])
-    return replace(plan, summary=summary)
+    origin = f"from {seller or 'the organiser'}, for a purchase at {bar or register.name}"
+    holders, money = holders_of(views.cards, card), config.currency.format
+    # A finder's purchase overdraws a replaced wristband, and only what exceeds that debt follows the guest.
+    debts = {holder: -minor for holder in holders if (minor := views.cards.account(holder).balance_minor) < 0}
+    gain_minor = max(0, amount_minor - sum(debts.values()))
+    debt = f"cancels a debt on wristband {wristband_number(next(iter(debts), card))}"
+    notes = list(filter(is_caution, check_balance(holdings, card, amount_minor)))
+    if gain_minor:
+        rest = f"; the other {money(amount_minor - gain_minor)} {debt}" if debts else ""
+        summary = f"Wristband {wristband_number(holders[-1])} gets {money(gain_minor)} back {origin}{rest}."
+        notes.insert(0, _how_to_collect(holdings))
+    else:
+        summary = f"The refund of {money(amount_minor)} {origin}, {debt}, so the guest gets nothing to spend."
+    return replace(make_plan(views, [with_bar(views, register, draft, bar)], notes=notes), summary=summary)
 
 
 def _how_to_collect(holdings: Holdings) -> str:

@@ -183,6 +183,11 @@ def match_columns(headings: Sequence[str], known: Sequence[str]) -> dict[str, li
     }
 
 
+def heading_keys(known: Sequence[str]) -> dict[str, str]:
+    """Map every synonym, as lower-case letters and digits, to its column. The price list's table matches pastes so."""
+    return {key: column for key, (column, _) in _ranks(tuple(known)).items()}
+
+
 @lru_cache(maxsize=1024)
 def _match(heading: str, known: tuple[str, ...]) -> tuple[str, int] | None:
     """Return a heading's column and its rank, which is lower for a better match."""

@@ -74,8 +74,8 @@ def _symbols(code: str) -> re.Pattern[str]:
 
 
 def is_unusual_amount(text: str) -> bool:
-    """Return True for the notations of :func:`parse_amount` that the user should confirm: `free` and `2 50`."""
-    return words_of(text) in _FREE or re.search(r"[0-9] [0-9]{2}(?![0-9])", text) is not None
+    """Return True for the notations of :func:`parse_amount` that the user should confirm: `free`, `2 50`, `5 120`."""
+    return words_of(text) in _FREE or re.search(r"[0-9] (?:[0-9]{2}(?![0-9])|[0-9]{3})", text) is not None
 
 
 def is_shortened_number(text: str) -> bool:

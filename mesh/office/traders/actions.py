@@ -17,6 +17,7 @@ from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import Trader, payment_id
 from mesh.office.traders.lost_tills import LostTill, divide_count, find_lost_tills, group_by_drawer
 from mesh.office.traders.office import Issue, Presentation, TraderOffice, local_day, today
+from mesh.office.traders.review import describe_debt_change, review_assignment
 from mesh.payments.entries.takings import CashAndCard, TillNight
 from mesh.payments.entries.trader import Assignment
 from mesh.payments.formats.numbers import parse_typed_amount
@@ -30,8 +31,11 @@ from mesh.shell.system.runtime import unix_ms
 
 _PAYMENT_MINOR_MAX: Final = 10**12
 
+type Review = Callable[[list[str]], None]
+"""Gets what would happen before anything is signed, and may raise to prevent it."""
 
-async def assign(
+
+async def assign(  # noqa: PLR0913 - one keyword for each term
     office: TraderOffice,
     name: str,
     bars: Sequence[str],
@@ -41,6 +45,7 @@ async def assign(
     vat_rate: int | None,
     is_on_net: bool | None,
     address_and_vat_number: tuple[str | None, str | None] = (None, None),
+    review: Review = lambda _: None,
 ) -> list[str]:
     """Assign bars to a trader, and describe the result. The terms and details that are None stay as they are."""
     if bars and office.config.fiscal is not None:
@@ -58,16 +63,20 @@ async def assign(
     assignment = drafts.draft_assignment(office.book, replace(trader, commission=commission), registers, nights)
     before = office.book.bars.details(trader.name)
     details = changed_details(before, *address_and_vat_number, office.config)
+    labels, period = ", ".join(one.name for one in registers), text.nights_text(nights or drafts.ALL_NIGHTS)
+    terms = f"Commission for {trader.name}, whole event: {text.commission_text(commission)}."
+    request = f"{trader.name} gets {labels}, {period}. {terms}" if labels else terms
+    effects = _review_assignment(office, assignment, request, review)
     if details != before:
         await append_edit(office.manager, ConfigEdit(bars=Bars(traders=(details,))))
         office.has_signed = True
     await office.sign(filter(None, [assignment]))
     lines = []
-    if labels := ", ".join(one.name for one in registers):
-        lines.append(f"Assigned to {trader.name}, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}.")
+    if labels:
+        lines.append(f"Assigned to {trader.name}, {period}: {labels}.")
     if office.book.get(name) is None:
         lines.append(f"Added the trader {trader.name}.")
-    lines.append(f"Commission for {trader.name}, whole event: {text.commission_text(commission)}.")
+    lines += [terms, *effects]
     lines.append(f"Once its registers have synced, their receipts say: {', '.join(trader_lines(details))}.")
     lines += filter(None, [vat_number_warning(details.vat_number)])
     if assignment is not None and _has_predecessor(office, trader, assignment):
@@ -79,6 +88,14 @@ async def assign(
     if assignment is None and details == before:
         lines.append("This was already recorded. Nothing was changed.")
     return lines
+
+
+def _review_assignment(office: TraderOffice, assignment: Assignment | None, request: str, review: Review) -> list[str]:
+    """Return the effect on earlier sales. Without any, there is nothing to review."""
+    effects = [] if assignment is None else list(review_assignment(office, assignment))
+    if effects:
+        review([request, *effects])
+    return effects
 
 
 def _describe_own_sales(office: TraderOffice, outlets: Sequence[drafts.Outlet]) -> Iterator[str]:
@@ -100,29 +117,55 @@ def _has_predecessor(office: TraderOffice, trader: Trader, assignment: Assignmen
     return bool(earlier) and any(holder and holder != trader.name for holder in holders)
 
 
-async def unassign(office: TraderOffice, bars: Sequence[str], nights: range | None) -> list[str]:
+async def unassign(
+    office: TraderOffice, bars: Sequence[str], nights: range | None, review: Review = lambda _: None
+) -> list[str]:
     """Make bars the organiser's own, and describe the result."""
     registers = drafts.find_outlets(office.sales.views, office.book.bars, office.registers, bars)
-    await office.sign(filter(None, [drafts.draft_assignment(office.book, None, registers, nights)]))
+    assignment = drafts.draft_assignment(office.book, None, registers, nights)
     labels = ", ".join(one.name for one in registers)
-    return [f"The organiser's own, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}."]
+    summary = f"The organiser's own, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}."
+    effects = _review_assignment(office, assignment, summary, review)
+    await office.sign(filter(None, [assignment]))
+    return [summary, *effects]
 
 
 async def pay(
-    office: TraderOffice, name: str, amount: str, day: date | None, *, received: bool, again: bool
+    office: TraderOffice,
+    name: str,
+    amount: str,
+    day: date | None,
+    *,
+    received: bool | None,
+    again: bool,
+    review: Review = lambda _: None,
 ) -> list[str]:
-    """Record a payment, and describe the result. Without `again`, one that equals an earlier one is not recorded."""
+    """Record a payment, and describe the result. If `received` is None, it is from whoever owes the other.
+
+    Without `again`, one that equals an earlier one is not recorded.
+    """
     drafts.check_payment_day(day, today())
     trader, currency = office.book.find(name), office.config.currency
-    amount_minor = parse_typed_amount(currency, amount, maximum_minor=_PAYMENT_MINOR_MAX) * (-1 if received else 1)
-    if not again and (equal := drafts.find_equal_payment(office.book, trader, amount_minor, day)):
+    paid_minor = parse_typed_amount(currency, amount, maximum_minor=_PAYMENT_MINOR_MAX)
+    due_minor = office.due_minor(trader)
+    is_received = due_minor < 0 if received is None else received
+    amount_minor = -paid_minor if is_received else paid_minor
+    equal = drafts.find_equal_payment(office.book, trader, amount_minor, day)
+    if received is None:  # The first payment may have settled or reversed the debt that gave it its direction.
+        equal = equal or drafts.find_equal_payment(office.book, trader, -amount_minor, day)
+    if equal and not again:
         further = option("For a further payment, add --again.", "Nothing was changed.")
         return [advise(f"Already recorded: {text.payment_text(equal, currency)}. ", further)]
     payment = drafts.draft_payment(office.book, trader, amount_minor, day or today())
-    warnings = text.payment_warnings(office.book, payment, currency, office.due_minor)
+    effects = [
+        describe_debt_change(trader.name, due_minor, due_minor - amount_minor, currency),
+        *text.payment_warnings(office.book, payment, currency, due_minor),
+    ]
+    parties = f"{trader.name} paid the organiser" if is_received else f"The organiser paid {trader.name}"
+    review([f"{parties} {currency.format(paid_minor)} on {payment.day}.", *effects])
     await office.sign([payment])
     undo = option(f"run: tapmesh traders cancel-payment {payment_id(payment)}", "cancel the payment below.")
-    return [f"Recorded {text.payment_text(payment, currency)}.", *warnings, advise("To undo this, ", undo)]
+    return [f"Recorded {text.payment_text(payment, currency)}.", *effects, advise("To undo this, ", undo)]
 
 
 async def cancel_payment(
@@ -143,7 +186,7 @@ async def record_count(
     cash: str,
     cash_float: str,
     card: str,
-    review: Callable[[list[str]], None] = lambda _: None,
+    review: Review = lambda _: None,
 ) -> list[str]:
     """Record what a trader's lost till took, from its counted cash, its float and its card payments."""
     currency = office.config.currency
@@ -176,7 +219,7 @@ async def record_taken(
     name: str,
     amount: str,
     night: int | None,
-    review: Callable[[list[str]], None] = lambda _: None,
+    review: Review = lambda _: None,
 ) -> list[str]:
     """Record an agreed amount for one night's unsynced credits of a trader's lost till, in place of a count."""
     tills = find_lost_tills(office.sales, office.book).values()
@@ -205,7 +248,7 @@ def _select_lost_till(
 
 
 async def _sign_takings(
-    office: TraderOffice, taken: Mapping[LostTill, int], preamble: Sequence[str], review: Callable[[list[str]], None]
+    office: TraderOffice, taken: Mapping[LostTill, int], preamble: Sequence[str], review: Review
 ) -> list[str]:
     """Sign what one till took in each of these nights. `review` gets the effect first."""
     money, trader = office.config.currency.format, next(iter(taken)).trader

@@ -59,9 +59,9 @@ class TraderBook:
         bars: Bars = NO_BARS,
         devices: Iterable[DeviceCertificate] = (),
     ) -> None:
-        self.bars = bars
+        self.bars, self._devices = bars, tuple(devices)
         self._bar_names = {bar_serial(bar.name): bar.name for bar in bars.records}
-        self._names = {device.serial: device.name for device in devices if device.roles & SELLING}
+        self._names = {device.serial: device.name for device in self._devices if device.roles & SELLING}
         self._namesakes = defaultdict[str, list[int]](list)
         for serial, name in self._names.items():
             self._namesakes[folded_name(name)].append(serial)
@@ -95,6 +95,13 @@ class TraderBook:
         """Return a book with only the assignments, without reading any log."""
         records = views.assignments.trusted() if rules_of(views.money_rules()).has_traders else []
         return _cached_book(tuple(records), (), views.venue.bars(), tuple(views.devices.all() if records else ()))
+
+    def count_records(self) -> int:
+        return len(self._records)
+
+    def with_record(self, record: Record) -> TraderBook:
+        """Return the book as it would be once this record is signed."""
+        return TraderBook([*self._records, record], self.ignored, self.bars, self._devices)
 
     def holders(self) -> list[str]:
         """Return the names of the traders that have a bar in any night."""

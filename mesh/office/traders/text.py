@@ -1,7 +1,7 @@
 """The text and JSON output of `tapmesh traders`."""
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Final
 
@@ -59,25 +59,26 @@ def payment_text(payment: Payment, currency: Currency) -> str:
     return f"payment {payment_id(payment)} of {amount} {direction} {payment.trader} on {payment.day}"
 
 
-def payment_warnings(
-    book: TraderBook, payment: Payment, currency: Currency, read_due: Callable[[Trader], int]
-) -> list[str]:
+def payment_warnings(book: TraderBook, payment: Payment, currency: Currency, due_minor: int) -> list[str]:
     """Compare a new payment with the latest statements, and failing that with the sales. `book` does not have it."""
+
+    def settles(debt_minor: int) -> bool:
+        return min(0, debt_minor) <= payment.amount_minor <= max(0, debt_minor)
+
     trader = book.find(payment.trader)
-    if not (issued := book.statements(trader)):
+    if issued := book.statements(trader):
+        latest = {one.night: one for one in issued}
+        nights = [one for night, one in latest.items() if night != WHOLE_EVENT]
+        paid = sum(one.amount_minor for one in book.payments(trader))
+        periods = [issued[-1]] if issued[-1].night == WHOLE_EVENT else nights
+        if settles(sum(amount_due(one.amounts) + one.amounts.paid for one in periods) - paid):
+            return []
+        if settles(due_minor):
+            return ["This amount was due, but the statements so far do not show it. Issue a new statement."]
+    elif payment.amount_minor * due_minor >= 0:  # An advance may exceed the sales so far.
         return []
-    latest = {one.night: one for one in issued}
-    nights = [one for night, one in latest.items() if night != WHOLE_EVENT]
-    paid = sum(one.amount_minor for one in book.payments(trader))
-    periods = [issued[-1]] if issued[-1].night == WHOLE_EVENT else nights
-    due = sum(amount_due(one.amounts) + one.amounts.paid for one in periods) - paid
-    if min(0, due) <= payment.amount_minor <= max(0, due):
-        return []
-    due = read_due(trader)
-    if min(0, due) <= payment.amount_minor <= max(0, due):
-        return ["This amount was due, but the statements so far do not show it. Issue a new statement."]
-    amount = currency.format(abs(due))
-    owed = f"{trader.name} owed the organiser {amount}" if due < 0 else f"{amount} was due to {trader.name}"
+    amount = currency.format(abs(due_minor))
+    owed = f"{trader.name} owed the organiser {amount}" if due_minor < 0 else f"{amount} was due to {trader.name}"
     return [Caution(f"Warning: by the sales that have synced, {owed}. Check the amount, and who paid whom.")]
 
 

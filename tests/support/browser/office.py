@@ -4,7 +4,9 @@ Journeys name routes, form actions, fields and steps, which outlast a new wordin
 the navigation leads to a page, and which element shows a state.
 """
 
+import json
 from contextlib import contextmanager
+from functools import partial
 
 from gateway.office.navigation import ENTRIES
 from tests.support.browser.keyboard import Keyboard, open_tab
@@ -12,6 +14,7 @@ from tests.support.browser.keyboard import Keyboard, open_tab
 ENTRY_ROUTES = {tab.route: entry.route for entry in ENTRIES for tab in entry.tabs}
 """The route of the organiser's navigation entry for each tab."""
 
+CONTROL = 2
 LOCKED = "#locked"
 NIGHT_REPORT = "#report #verdict"
 CASE_LINK = '#problems a[href^="/cases/show"]'
@@ -83,6 +86,21 @@ class OfficeUser(Keyboard):
             for key in "\t".join(row):
                 self.tab.press("Tab" if key == "\t" else key)
             self.tab.press("Enter")
+
+    def paste(self, selector, text):
+        """Paste into a field through Chromium's clipboard."""
+        press = partial(self.tab.call, "Input.dispatchKeyEvent", type="keyDown", modifiers=CONTROL)
+        self.tab.run("document.body.append(window.copied = document.createElement('textarea'))")
+        # A text area would turn CRLF into LF.
+        self.tab.run(f"""copied.value = "x"; copied.select(); copied.focus();
+            copied.oncopy = (event) => (event.clipboardData.setData("text/plain", {json.dumps(text)}), false)""")
+        press(key="c", commands=["copy"])
+        self.tab.run(f"copied.remove(); document.querySelector({selector!r}).focus(); document.activeElement.select()")
+        press(key="v", commands=["paste"])
+
+    def would_be_asked(self):
+        """Return True if the browser would ask before it leaves the page."""
+        return not self.tab.run("dispatchEvent(new Event('beforeunload', { cancelable: true }))")
 
     def toggle(self, action, name, naming=""):
         """Tick or clear a checkbox."""

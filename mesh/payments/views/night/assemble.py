@@ -181,7 +181,8 @@ def _remedies(holdings: Holdings, local: LocalState | None) -> Remedies:
     views = holdings.views
     retired = (entry.body.serial for entry in views.closes.sign_offs() if entry.body.type is SignOffType.RETIRED)
     former = {*retired, *views.trust.revocations.serials()}
-    return Remedies(views.devices.all(), former, holdings.certificate.name, "" if local is None else local.directory)
+    directory = "" if local is None else local.directory
+    return Remedies(views.devices.all(), former, holdings.certificate.name, directory, views.closes.last_night())
 
 
 def _worst_first(problem: Problem) -> tuple[bool, bool, int, str]:

@@ -13,6 +13,7 @@ from mesh.payments.entries.health import Fault, FaultCode
 from mesh.payments.remedies import Publish, advise
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import LiveStatus, PresenceSection
+from mesh.payments.views.night.remedies import about_observer
 from mesh.payments.views.night.report import Problem, Severity
 from mesh.payments.views.night.wording import Wording
 
@@ -83,11 +84,12 @@ def _own_problems(
         faults = (*(fault for fault in faults if fault.code not in _SPACE_CODES), *local.disk)
     for fault in faults:
         text, remedy = _describe(own, fault, local.directory or directory, 0, wording)
-        yield Problem(fault.code, Severity.WARNING, own.name, text, remedy)
+        yield Problem(fault.code, Severity.WARNING, own.name, about_observer(own, text), remedy)
     for warning in status.get("warnings", ()):
         if warning["blocking"] and warning["code"] in _LEDGER_CODES:
             remedy = _run_there(own, "status", local.directory)
-            yield Problem(warning["code"], Severity.WARNING, own.name, f"{own.name}: {warning['text']}.", remedy)
+            text = about_observer(own, f"{own.name}: {warning['text']}.")
+            yield Problem(warning["code"], Severity.WARNING, own.name, text, remedy)
 
 
 def _run_there(device: DeviceCertificate, command: str, directory: str) -> str:

@@ -13,6 +13,7 @@ from mesh.payments.remedies import advise, option
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.metered_site import find_unknown_registers
 from mesh.payments.views.night.presence import LiveStatus, PresenceSection, has_working_uplink
+from mesh.payments.views.night.remedies import about_observer
 from mesh.payments.views.night.report import Gateway, Presence, Problem, Severity
 from mesh.payments.views.night.wording import Wording
 
@@ -102,11 +103,11 @@ def _observer_problem(
         program = "the office" if own.roles == {Role.MANAGER} else "it"
         remedy = option(f"Start {program}, or get this report from a running gateway.", "It resumes by itself.")
     elif _is_cut_off(own, live, others) and not (is_complete and _was_just_connected(live, last_ms, wording)):
-        code, text = "observer_cut_off", f"{own.name} is not connected to any device, {effect}"
+        code, text = "observer_cut_off", about_observer(own, f"{own.name} is not connected to any device, {effect}")
         remedy = "Check its network, or get this report from another device. The bars may still be selling."
     elif catch_up := live.get("catch_up"):
         code = "observer_behind"
-        text = f"{own.name} is syncing ({catch_up['percent']}%), so this report is not current."
+        text = about_observer(own, f"{own.name} is syncing ({catch_up['percent']}%), so this report is not current.")
         remedy = "Wait until it is up to date."
     else:
         return None

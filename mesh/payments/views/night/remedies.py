@@ -1,11 +1,14 @@
 """The remedies of the night report. Each command runs as printed, on the machine that it names."""
 
+import re
 from collections import Counter
 from collections.abc import Container, Iterable
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name, plain_name
+from mesh.core.kinds import Role
+from mesh.messages import capitalise
 from mesh.payments.remedies import (
     CloseFor,
     Remedy,
@@ -15,6 +18,7 @@ from mesh.payments.remedies import (
     WriteOff,
     WriteOffPermanently,
     advise,
+    option,
 )
 
 LOAD_REVOKED: Final = "load its directory at the office with 'tapmesh device load', and move its cutoff"
@@ -24,14 +28,21 @@ class Remedies:
     """Each command ends its sentence, so that it can be copied.
 
     `devices` are all that the observer knows, and `former` has the serials of the retired and revoked ones. `observer`
-    and `directory` are its name and its absolute path. An archive has no directory.
+    and `directory` are its name and its absolute path. An archive has no directory. `last_night` is known once the
+    event has ended.
     """
 
     def __init__(
-        self, devices: Iterable[DeviceCertificate], former: Container[int] = (), observer: str = "", directory: str = ""
+        self,
+        devices: Iterable[DeviceCertificate],
+        former: Container[int] = (),
+        observer: str = "",
+        directory: str = "",
+        last_night: int | None = None,
     ) -> None:
         self._names = Counter(folded_name(device.name) for device in devices)
         self._former, self._observer, self._directory = former, observer, directory
+        self._last_night = last_night
 
     def label(self, device: DeviceCertificate) -> str:
         """Return a device's name, with its fingerprint if another has the same."""
@@ -46,7 +57,9 @@ class Remedies:
         return at_office(CloseFor(self._argument(device), night=night))
 
     def show(self, night: int) -> str:
-        remedy, words = ShowNight(night=night), f"read the report of night {night}"
+        is_corrections = self._last_night is not None and night > self._last_night
+        remedy = ShowNight(night=night)
+        words = "read the Corrections report" if is_corrections else f"read the report of night {night}"
         return self._at_observer(remedy, words) or remedy.phrase(words, f"{words}.")
 
     def show_case(self, wristband: str) -> str:
@@ -65,6 +78,13 @@ class Remedies:
 
     def _is_ambiguous(self, device: DeviceCertificate) -> bool:
         return self._names[folded_name(device.name)] > 1
+
+
+def about_observer(observer: DeviceCertificate, text: str) -> str:
+    """Let the office's pages say "this office" for its own device, whose name its user has never chosen."""
+    if observer.roles != {Role.MANAGER}:
+        return text
+    return option(text, capitalise(re.sub(rf"(?<!\w){re.escape(observer.name)}(?!\w)", "this office", text, count=1)))
 
 
 def at_office(remedy: Remedy, page: str | None = None) -> str:

@@ -232,8 +232,10 @@ def test_archive_made_by_the_command_is_checked_and_one_without_a_record_is_not(
 def test_trader_gets_a_statement_that_verifies(event, tmp_path):
     with office_of(event) as browser:
         page = browser.submit(browser.get("/traders"), "/traders/assign", trader=MARKUP, bar="Bar A", rate="10")
+        assert f"move from the organiser to {MARKUP}" in page.text and "<b>Bar" not in page.html
+        page = browser.confirm(page)
         assert f"{MARKUP} Bars: Bar A. Commission: 10" in page.text and "<b>Bar" not in page.html
-        assert "Recorded payment" in browser.submit(page, "/traders/pay", amount="2,00").text
+        assert "Recorded payment" in browser.confirm(browser.submit(page, "/traders/pay", amount="2,00")).text
         page = browser.submit(browser.get("/traders"), "/traders/pay", amount="2")
         assert "Already recorded" in page.text
         assert command_json(event, "traders", "list")["total"]["due_minor"] == 1300 - 130 - 200
@@ -246,7 +248,7 @@ def test_trader_gets_a_statement_that_verifies(event, tmp_path):
         assert re.search(r"Amount due +11.70", event.verify(tmp_path / "statement.zip"))
         mistyped = browser.submit(page, "/traders/pay", amount="1170")
         assert 'class="warning">Warning: by the sales that have synced, EUR 11.70' in mistyped.html
-        page = browser.submit(page, "/traders/assign", bar="Bar A", night="1", unassign="on")
+        page = browser.confirm(browser.submit(page, "/traders/assign", bar="Bar A", night="1", unassign="on"))
         assert "Bars: none" in page.text
 
 
@@ -264,7 +266,7 @@ def test_refusals_about_traders_name_controls_and_have_buttons(event):
         page = browser.submit(page, "/traders/assign", trader="Ann", bar=None)
         assert "Select bars to add one" in page.text and buttons(page) == ["/traders#assign"]
         page = browser.submit(page, "/traders/assign", bar=event.bars[0].device.certificate.fingerprint)
-        page = browser.submit(page, "/traders/assign", trader="Bob", bar="Bar A")
+        page = browser.submit(browser.confirm(page), "/traders/assign", trader="Bob", bar="Bar A")
         assert "fill in 'From night'" in page.text and not buttons(page)
         page = browser.submit(page, "/traders/statements")
         assert "If it is a replacement, assign it" in page.text and buttons(page) == ["/traders#assign"]

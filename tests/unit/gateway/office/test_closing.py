@@ -148,7 +148,7 @@ def test_revoked_device_counts_as_stolen_and_a_trader_is_paid_during_the_event(e
         preview = browser.submit(browser.get("/traders"), "/traders/pay", amount="30")
         assert "Was Bar A stolen?" in preview.text and "Reject Change" in preview.text
         cleared = browser.submit(preview, "/confirm", **{f"stolen-{event.dead.serial}": "no"})
-        assert "Recorded payment" in browser.confirm(cleared).text
+        assert "Recorded payment" in browser.confirm(browser.confirm(cleared)).text
     assert event.balance() == 169_00
 
 
@@ -159,7 +159,8 @@ def test_paid_trader_may_still_need_a_final_statement(event):
     event.command("night", "end-event")
     with running_office(event.home) as browser:
         assert "Issue the final statements" in browser.get("/closing").text
-        assert "Recorded payment" in browser.submit(browser.get("/traders"), "/traders/pay", amount="30").text
+        preview = browser.submit(browser.get("/traders"), "/traders/pay", amount="30")
+        assert "Recorded payment" in browser.confirm(preview).text
         assert "Nothing is owed. Check that each trader has a final statement." in browser.get("/closing").text
 
 
