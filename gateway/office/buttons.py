@@ -50,7 +50,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.ListCases: Button(_("Open the cases"), "/cases"),
     remedies.ShowCase: Button("Open the case", "/cases", "/cases/show?case="),
     remedies.ShowWristband: Button("Open the wristband", "/wristbands", "/wristbands?number="),
-    remedies.ShowNight: Button("Show the night", "/closing"),
+    remedies.ShowNight: Button("Show the report", "/closing"),
     remedies.WriteOff: Button("Write off", "/closing", "/closing?device="),
     remedies.WriteOffPermanently: Button("Write off", "/closing?decision=lost", "/closing?decision=lost&device="),
     remedies.CloseFor: Button("Close the night for it", "/closing?decision=closed", "/closing?decision=closed&device="),

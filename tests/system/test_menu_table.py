@@ -121,7 +121,7 @@ def test_drafts_outlast_their_previews_until_they_are_confirmed_or_discarded(use
     user.open("/lists")
     user.see("Not published yet")
     assert table(user, "product", "price") == [["Tea", "2"]] and user.would_be_asked()
-    preview(user)
+    user.submit(MENU)
     user.confirm()
 
     user.go(".notice.draft a")

@@ -296,7 +296,7 @@ def test_obstacles_to_a_run_have_buttons(desk):
         page = browser.get("/payouts")
         assert steps(page) == ["Next", "Done", "Not yet", "Not yet", "Not yet"] and "has not ended" in page.text
         page = browser.submit(page, "/payouts/run")
-    assert "End the event" in page.text and "Show the night" in page.text
+    assert "End the event" in page.text and "Show the report" in page.text
     assert buttons(page) == ["/closing", "/closing?night=1"]
     assert desk.json("list")["runs"] == []
 

@@ -1,11 +1,13 @@
-"""Previews say what will happen, with the amount."""
+"""Previews say what will happen, with the amount, and Overview uses the pages' own words."""
 
 import pytest
 
+from mesh.payments.entries.night_mark import NightEvent
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.office import OfficeUser
 from tests.support.factory import Wristband
+from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
 from tests.support.settlement.refund_event import RefundEvent
 from tests.support.settlement.trader_event import BEER, CASH, FRIES
@@ -27,6 +29,22 @@ def debtor(event):
     event.bar.order(CASH, BEER)
     event.deliver()
     return event
+
+
+@pytest.fixture
+def sign_in(event, tmp_path, stack, require_program):
+    """Return a function that starts the office with the entries so far, and opens it in Chromium."""
+
+    def start():
+        event.deliver()
+        office = stack.enter_context(running_office(event.home))
+        browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
+        user = OfficeUser(browser.open("about:blank"))
+        user.tab.call("Page.bringToFront")
+        user.sign_in(f"{office.origin}/#{office.token}")
+        return office, user
+
+    return start
 
 
 def test_payment_follows_the_debt_and_is_recorded_once(debtor):
@@ -67,15 +85,20 @@ def test_commands_name_the_earlier_sales_that_move(event):
     assert "Before this" not in run("assign", "Ben", "Bar B", "--from-night", 3)
 
 
-def test_assignment_and_payment_wait_for_their_previews_in_a_browser(event, tmp_path, stack, require_program):
+def test_overview_names_the_corrections_and_this_office(event, sign_in):
+    for register in (event.till, *event.bars):
+        register.close()
+    event.bar.open()
+    event.buy(BEER)
+    event.mark(NightEvent.EVENT_ENDED, 1)
+    _, user = sign_in()
+    text = user.see("This office is not connected to any device")
+    assert "read the Corrections report" in text and "night 2" not in text.lower()
+
+
+def test_assignment_and_payment_wait_for_their_previews(event, sign_in):
     event.bars[1].order(CASH, BEER)
-    event.deliver()
-    office = stack.enter_context(running_office(event.home))
-    user = OfficeUser(
-        stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile")).open("about:blank")
-    )
-    user.tab.call("Page.bringToFront")
-    user.sign_in(f"{office.origin}/#{office.token}")
+    office, user = sign_in()
     user.open("/traders")
     user.toggle(ASSIGN, "bar", "Bar B")
     user.submit(ASSIGN, trader="Anna", rate="10")
@@ -105,7 +128,12 @@ def test_refusal_says_what_becomes_of_an_earlier_reimbursement(event, is_paid, e
         assert "gets EUR 9.00 back from the venue" in preview.text
         office.confirm(preview)
     if is_paid:
-        event.pay_out()
+        heads = ((stall.log, stall.log.head_seq, 0) for stall in (event.till, *event.bars))
+        event.logs.append(acknowledgements(event.venue, *heads))
+        event.command("night", "write-off", "Till", "Bar A", "Bar B")
+        event.command("night", "end-event")
+        event.claim()
+        event.command("payouts", "run", "--sign")
     with running_office(event.home) as office:
         text = office.submit(office.get(case), RESOLVE, keep="guest").text
     assert effect in text and "back from the venue" not in text
