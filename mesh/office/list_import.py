@@ -157,7 +157,11 @@ def import_staff(
     office = trio.run(partial(load_office, venue, read_only=dry_run))
     _check_restored(venue, data, note)
     before, current = office.views.staff.current(), office.views.staff.rivals()
-    rows = read_staff(data(staff_table(before)).grid() if callable(data) else data, note=note)
+    if callable(data):  # Unlike an empty file, which is a mistake, an edit may remove the last person.
+        table = data(staff_table(before))
+        rows = read_staff(table.grid(), note=note) if table.rows else []
+    else:
+        rows = read_staff(data, note=note)
     planned = plan_staff(office, rows)
     review(preview := StaffPreview(rows, before, planned, current == [planned]))
     return preview, {} if dry_run or preview.is_unchanged else trio.run(record_staff, venue, rows, current)[1]

@@ -58,9 +58,7 @@ class ListTable:
 
     def without_row(self, name: str) -> ListTable:
         old = self._require(name)
-        if not (rows := [row for row in self.rows if row is not old]):
-            raise LocalError(f"a list cannot be empty, so {quoted(name)} was not removed. Add a replacement first")
-        return ListTable(self.columns, rows)
+        return ListTable(self.columns, [row for row in self.rows if row is not old])
 
     def encode(self, *, decimal_comma: bool = False) -> bytes:
         """Return a CSV file. All cells are quoted, because LibreOffice splits at both commas and semicolons."""
@@ -91,7 +89,7 @@ def _cell(column: str, text: str) -> str:
 def staff_table(staff: StaffList | None) -> ListTable:
     """Return the staff without their PINs. A list that never had the supervisor column does not get it."""
     columns = ("name", "pin", "supervisor")
-    if staff is None:
+    if staff is None or not staff.cashiers:
         return ListTable(columns, [])
     supervisors = staff.supervisors or ()
     rows = [{"name": one.name, "supervisor": "yes" if one.number in supervisors else "no"} for one in staff.cashiers]

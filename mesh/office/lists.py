@@ -186,7 +186,7 @@ def plan_staff(office: OfficeState, people: Sequence[StaffRow]) -> StaffList:
 
 
 def _supervisors(people: Sequence[StaffRow], cashiers: Sequence[Cashier], before: StaffList) -> frozenset[int] | None:
-    if before.supervisors is None and all(person.is_supervisor is None for person in people):
+    if not people or (before.supervisors is None and all(person.is_supervisor is None for person in people)):
         return None
     return frozenset(
         cashier.number

@@ -233,7 +233,7 @@ class _ReaderApp:
         return checkout_help(abilities) + register_help(
             abilities,
             has_prices=views.catalogue.current() is not None,
-            has_staff=views.staff.current() is not None,
+            has_staff=views.staff.requires_sign_in(),
             has_printer=self._equipment.printing is not None,
         )
 

@@ -30,7 +30,7 @@ class Cashiers:
 
     def needs_sign_in(self, screen: str) -> bool:
         """Return True if the venue has a staff list, and this screen has no cashier from it."""
-        return self._device.views.staff.current() is not None and not self.name_at(screen)
+        return self._device.views.staff.requires_sign_in() and not self.name_at(screen)
 
     def at(self, screen: str) -> int:
         """Return the cashier to record for a command from this screen, or `NO_CASHIER`."""
@@ -93,7 +93,7 @@ class Cashiers:
 
     async def sign_in(self, screen: str, pin: str) -> Cashier:
         staff = self._device.views.staff.current()
-        if staff is None:
+        if staff is None or not staff.cashiers:
             raise RegisterError(
                 _("the venue has no staff list: see 'tapmesh staff --help'. You can sell without signing in")
             )

@@ -89,7 +89,7 @@ class PageInfo:
             needs_sign_in=self._register.cashiers.needs_sign_in(screen),
             may=order_choices(abilities),
             takes=offered_payments(abilities),
-            has_staff=self._device.views.staff.current() is not None,
+            has_staff=self._device.views.staff.requires_sign_in(),
             prints=self._prints,
             courier_by=self._courier_by(),
             list=catalogue_id(self._device.views.catalogue.current()),

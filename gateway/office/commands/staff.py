@@ -61,7 +61,7 @@ def publish(people: Path, venue: Path, *, dry_run: bool, **network: Any) -> None
 def show(venue: Path) -> None:
     """List the cashiers, without their PINs."""
     roster = trio.run(load_office, venue).views.staff.current()
-    if roster is None:
+    if roster is None or not roster.cashiers:
         echo("There is no staff list yet, so registers need no sign-in. See 'tapmesh staff publish --help'")
         return
     rows = [

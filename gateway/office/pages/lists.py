@@ -215,7 +215,9 @@ def person_form(visit: Visit) -> Page:
         staff = replica.holdings.views.staff.current()
     name = visit.query.get("name", "")
     row = staff_table(staff).find(name) or {}
-    return Page("person.html", name=name, row=row, version=_version(staff), suggests_supervisor=not staff)
+    return Page(
+        "person.html", name=name, row=row, version=_version(staff), suggests_supervisor=not (staff and staff.cashiers)
+    )
 
 
 @routes.action("/lists/person", "Checking the staff list")
@@ -236,6 +238,7 @@ def _publish_staff(form: Submission, source: ListSource, warnings: Sequence[str]
     def review(preview: StaffPreview) -> None:
         if not preview.is_unchanged:
             summary = f"{format_count(len(preview.rows), 'cashier')} will be able to sign in."
+            summary = summary if preview.rows else "Registers will no longer ask for a PIN."
             shown, changes = [*warnings, *staff_warnings(preview)], list(staff_changes(preview))
             confirm_list(form, "Publish the staff list", summary, notes, shown, _version(preview.before), changes)
 

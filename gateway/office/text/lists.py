@@ -80,7 +80,9 @@ def describe_staff_changes(preview: StaffPreview) -> Iterator[str]:
 
 
 def staff_warnings(preview: StaffPreview) -> Iterator[str]:
-    if preview.after.supervisors == frozenset():
+    if not preview.rows:
+        yield "WARNING: PINs are switched off, so anyone at a register can sell, and give credits and refunds."
+    elif preview.after.supervisors == frozenset():
         yield "WARNING: the list names no supervisor, so every cashier can give credits and refunds without approval."
 
 

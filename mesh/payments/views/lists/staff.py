@@ -28,6 +28,11 @@ class StaffView(PublishedView[StaffList]):
     def rivals(self) -> list[StaffList]:
         return list(map(self._with_supervisors, super().rivals()))
 
+    def requires_sign_in(self) -> bool:
+        """An empty list switches PINs off again."""
+        staff = self.current()
+        return staff is not None and bool(staff.cashiers)
+
     def _with_supervisors(self, staff: StaffList) -> StaffList:
         """If two managers published the same list concurrently, the supervisors of both count."""
         trusted = (entry for entry in self._records[staff.digest][1] if not self._trust.is_cut_off(*entry))

@@ -24,6 +24,15 @@ def test_typed_pin_is_never_padded_or_reinterpreted(browser):
     assert "Ann 0012" in browser.confirm(browser.submit(browser.get(PERSON), PERSON, name="Ann", pin="0012")).text
 
 
+def test_removing_the_last_person_switches_pins_off_until_another_is_added(browser):
+    browser.confirm(browser.submit(browser.get(PERSON), PERSON, name="Ann"))
+    preview = browser.submit(browser.get(f"{PERSON}?name=Ann"), PERSON, remove="on")
+    assert "Registers will no longer ask for a PIN" in preview.text
+    assert "No staff list yet" in browser.confirm(preview).text
+    browser.confirm(browser.submit(browser.get(PERSON), PERSON, name="Ben"))
+    assert "Ben Supervisor" in browser.get("/lists").text
+
+
 def test_price_with_a_space_is_pointed_out(browser):
     assert "'5 120' in 'Tea' is read as EUR 5120.00" in MenuTable(browser).add("Tea", "5 120").preview().text
 

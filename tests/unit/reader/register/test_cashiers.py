@@ -69,6 +69,17 @@ async def publish_staff(device, *numbers):
     )
 
 
+async def test_empty_list_switches_pins_off_and_signs_everyone_out(bar):
+    async with bar.running():
+        cashiers = bar.register.cashiers
+        await publish_staff(bar.device, ANNA)
+        await cashiers.sign_in("a", "4711")
+        assert cashiers.needs_sign_in("b")
+        await publish_staff(bar.device)
+        assert not any(map(cashiers.needs_sign_in, ("a", "b", CONSOLE)))
+        assert cashiers.at("a") == NOBODY
+
+
 async def test_removed_cashier_is_signed_out_everywhere_and_for_good(bar):
     async with bar.running():
         await publish_staff(bar.device, ANNA, BEN)
