@@ -1,5 +1,7 @@
 // Signs in with the token in the address, keeps the page's age true, refreshes the parts marked `data-live`,
-// warns when the office stops answering, leaves the page when it is locked, and protects what was typed.
+// warns when the office stops answering, and leaves the page when it is locked.
+
+import { protectInput, unsavedForms } from "./drafts.js";
 
 const TIMEOUT_MS = 8000;
 const OLD_S = 60;
@@ -7,11 +9,8 @@ const CONFIRMATION_POLL_MS = 1000;
 const PROGRESS_POLL_MS = 1000;
 const PHONE_COLUMNS_MAX = 5;
 const SHORT_CELL_LENGTH_MAX = 20;
-const LONG_FORM_FIELDS_MIN = 3;
-const DRAFT_PREFIX = "draft ";
 /** Lets a page leave out large parts that are never refreshed. */
 export const REFRESH_HEADERS = { "X-Refresh": "1" };
-const IS_FROM_HISTORY = performance.getEntriesByType("navigation")[0]?.type === "back_forward";
 const IS_PAIRED = location.protocol === "https:";
 const LANGUAGE = document.documentElement.lang;
 const TEXTS = document.body.dataset;
@@ -21,10 +20,7 @@ const OFFLINE = IS_PAIRED
 const SIGNED_OUT = "The office was restarted. To sign in again, open the address that 'tapmesh office' printed";
 
 const element = (id) => document.getElementById(id);
-const create = (tag, properties) => Object.assign(document.createElement(tag), properties);
 
-/** The long forms with input that leaving the page would lose. */
-export const unsavedForms = new Set();
 let ageReceivedMs = Date.now();
 let hasInput = false;
 
@@ -198,85 +194,6 @@ async function awaitConfirmation() {
   else location.replace("/");
 }
 
-function isLong(form) {
-  if (!form?.matches('[method=post]:not([action="/confirm"])')) return false;
-  const fields = [...form.querySelectorAll("select, input:not([type=hidden], [type=radio], [type=checkbox])")];
-  return fields.length >= LONG_FORM_FIELDS_MIN || fields.some((field) => field.closest("form table"));
-}
-
-/** Ask before a long form's input is lost. Submitting it or choosing its Cancel link needs no question. */
-function guardLongForms() {
-  const watch = (form) => isLong(form) && unsavedForms.add(form);
-  document.querySelectorAll("form[data-draft]").forEach(watch);
-  addEventListener("input", ({ target }) => target.matches("[data-view]") || watch(target.form));
-  addEventListener("formdata", ({ target, formData }) => isLong(target) && formData.set("_long", "on"));
-  addEventListener("submit", ({ target, defaultPrevented }) => defaultPrevented || unsavedForms.delete(target));
-  addEventListener("click", ({ target }) => unsavedForms.delete(target.closest("a[data-discard]")?.closest("form")));
-  addEventListener("beforeunload", (event) => {
-    if ([...unsavedForms].some((form) => form.isConnected)) event.preventDefault();
-  });
-}
-
-/** The office keeps a previewed form. This tab remembers its address, until it is confirmed, reopened or discarded. */
-function rememberDraft(link) {
-  const key = DRAFT_PREFIX + link.dataset.form;
-  if (!IS_FROM_HISTORY) sessionStorage.setItem(key, JSON.stringify({ address: link.href, label: link.dataset.label }));
-  link.closest("form").addEventListener("submit", () => sessionStorage.removeItem(key));
-}
-
-/** Split an address into its page, and the job whose result or draft that page shows. */
-function pageAndJob(address) {
-  const { pathname, searchParams } = new URL(address);
-  const job = searchParams.get("job");
-  searchParams.delete("job");
-  return [`${pathname}?${searchParams}`, job];
-}
-
-function showDraftNotice(...parts) {
-  const notice = create("p", { className: "notice warning draft" });
-  notice.append(...parts);
-  element("outage").after(notice);
-}
-
-/** Open a remembered draft in place of its form, unless that would hide a new result. Any other page leads to it. */
-function recallDrafts(isFromHistory) {
-  const [page, job] = pageAndJob(location.href);
-  for (const notice of document.querySelectorAll(".notice.draft")) notice.remove();
-  for (const key of Object.keys(sessionStorage).filter((name) => name.startsWith(DRAFT_PREFIX))) {
-    const { address, label } = JSON.parse(sessionStorage.getItem(key));
-    const [draftPage, draftJob] = pageAndJob(address);
-    if (draftPage === page && draftJob === job) {
-      sessionStorage.removeItem(key);
-      if (!document.querySelector("[data-draft]"))
-        showDraftNotice("The office no longer has that draft. Enter it again.");
-    } else if (draftPage === page && (!job || isFromHistory)) {
-      unsavedForms.clear();
-      return location.replace(address + location.hash);
-    } else if (key !== DRAFT_PREFIX + element("go-back")?.dataset.form) {
-      const link = create("a", { className: "button", href: address, textContent: "Return to the draft" });
-      const discard = create("button", { textContent: "Discard it" });
-      discard.addEventListener("click", () => {
-        sessionStorage.removeItem(key);
-        discard.parentElement.remove();
-      });
-      showDraftNotice(`Not confirmed yet: ${label}. `, link, " ", discard);
-    }
-  }
-}
-
-/** A browser would join a pasted column of 5 and 120 to "5 120", which is a number too. */
-function refuseSeveralNumbers(event) {
-  const { target, clipboardData, defaultPrevented } = event;
-  const text = clipboardData.getData("text/plain");
-  if (defaultPrevented || !target.matches("input") || /\p{L}/u.test(text) || !/\d *[\t\r\n]\s*\d/.test(text)) return;
-  event.preventDefault();
-  target.setCustomValidity("You copied several numbers, so nothing was pasted. This field takes one.");
-  target.reportValidity();
-  for (const type of ["keydown", "input", "blur"]) {
-    target.addEventListener(type, () => target.setCustomValidity(""), { once: true });
-  }
-}
-
 signIn();
 labelWideTables(document);
 if (!IS_PAIRED) watchLock();
@@ -296,13 +213,7 @@ addEventListener("input", ({ target }) => {
 });
 document.querySelector("[data-draft]")?.scrollIntoView({ block: "nearest" });
 element("form-error")?.scrollIntoView({ block: "center" });
-guardLongForms();
-addEventListener("paste", refuseSeveralNumbers);
-if (element("go-back")?.dataset.form) rememberDraft(element("go-back"));
-if (element("sync") && !element("working")) {
-  recallDrafts(IS_FROM_HISTORY);
-  addEventListener("pageshow", ({ persisted }) => persisted && recallDrafts(true));
-}
+protectInput();
 element("print")?.addEventListener("click", () => print());
 if (element("sync")) {
   showAge();

@@ -54,7 +54,7 @@ _HTML: Final = "text/html; charset=utf-8"
 _CONFIRMATION_FIELDS: Final = {"_token", "_page", "_form", "job"}
 _FILES: Final = (
     *("office.css", "forms.css", "books.css", "overview.css", "menu.css"),
-    *("office.js", "menu.js", "sold_out.js"),
+    *("office.js", "drafts.js", "menu.js", "menu_paste.js", "sold_out.js"),
 )
 
 
