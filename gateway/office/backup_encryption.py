@@ -69,8 +69,9 @@ def is_encrypted(file: IO[bytes]) -> bool:
 
 def is_encrypted_to(file: IO[bytes], key: RecoveryKey) -> bool:
     """Return True if this key opens the file's header."""
+    start = io.BytesIO(_peek(file, _HEADER_BYTES_MAX))
     try:
-        pyrage.decrypt_io(io.BytesIO(_peek(file, _HEADER_BYTES_MAX)), io.BytesIO(), [Identity.from_str(key.text)])
+        pyrage.decrypt_io(start, io.BytesIO(), [Identity.from_str(key.text)])
     except pyrage.DecryptError:
         return False
     except OSError:

@@ -16,6 +16,7 @@ FIELDS_MAX: Final = 1000
 TEXT_BYTES_MAX: Final = 256 * 1024
 """All fields of a form together, except its files."""
 _SECRET_FIELDS: Final = {"pin", "code", "token"}
+"""Not a restore's `key`: only the organiser sees that form, and one wrong character must not cost the other 57."""
 
 
 class BadForm(PeerError):

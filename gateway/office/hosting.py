@@ -1,6 +1,6 @@
 """Runs the ledger and the register of the office's own computer, with the programs that a board would run."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, NoReturn
@@ -18,6 +18,7 @@ from mesh.payments.storage.stores import STORE_FILES
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.net.network import Endpoint, NetworkSettings
+from mesh.shell.storage.store import OWN_FILE
 
 SCREEN_PORT: Final = 7479
 """Fixed if it is free, so that an open register reconnects after a restart. A board's register has another."""
@@ -118,12 +119,12 @@ class Hosting:
             await wait_until_unlocked(register.directory)
             manager = register.directory.with_name(MANAGER_DIRECTORY)
             try:
-                await trio.to_thread.run_sync(copy_entries, register.directory, manager)
+                failure = await trio.to_thread.run_sync(copy_entries, register.directory, manager, [OWN_FILE])
             except (TapmeshError, OSError) as error:
                 register.failure = describe_failure(error)
                 await trio.sleep(RESTART_S)
             else:
-                register.failure = None
+                register.failure = failure or None
                 await _wait_until(lambda: register.state is not HostedState.REMOVED)
 
     async def _keep_running(self, program: HostedProgram, command: Callable[[], Awaitable[list[str]]]) -> NoReturn:
@@ -161,10 +162,11 @@ class Hosting:
         return (Endpoint(self._interface or LOOPBACK, port),) if port else ()
 
 
-def copy_entries(source: Path, target: Path) -> None:
-    """Give one device of this computer the entries of another. Blocks."""
-    files = [source / name for name in STORE_FILES if (source / name).exists()]
-    trio.run(load_entries, files, target, read_device_certificates(target)[0], lambda done, total: None)
+def copy_entries(source: Path, target: Path, stores: Iterable[str] = STORE_FILES) -> str:
+    """Give one device of this computer the entries of another, and say which could not be copied, if any. Blocks."""
+    files = [source / name for name in stores if (source / name).exists()]
+    result = trio.run(load_entries, files, target, read_device_certificates(target)[0], lambda done, total: None)
+    return ". ".join(result.describe_failures())
 
 
 async def _wait_until(condition: Callable[[], object]) -> None:

@@ -115,7 +115,7 @@ def _load_files(source: Path, receiver: Identity) -> None:
     damage = {text for path in files for text in find_page_damage(path)} - result.problems
     echo_lines(f"Warning: {text}" for text in sorted(damage))
     result.problems.update(find_lost_entries(source))
-    if failures := list(_failures(result)):
+    if failures := list(result.describe_failures()):
         raise PeerError(f"not everything was loaded. {'. '.join(failures)}. Keep the source, which was not changed")
 
 
@@ -128,15 +128,3 @@ def _cutoff_advice(result: LoadResult, venue: Path | None) -> Iterator[str]:
         command = f"tapmesh {shlex.join(words)}" if venue is None else office_command(venue, *words)
         yield "  If it was stolen, see 'tapmesh venue revoke --help' to choose a cutoff before the theft."
         yield f"  Otherwise make them count, at the office: {command}"
-
-
-def _failures(result: LoadResult) -> Iterator[str]:
-    yield from sorted(result.problems)
-    for device, count in result.invalid.items():
-        yield (
-            f"{device.name!r} has {format_entries(count, 'damaged or forged')}; later entries of the same log reach "
-            "the ledger only with an intact copy"
-        )
-    for device, count in result.refused.items():
-        cause = "it is over its quota, or a log has too many gaps or forks"
-        yield f"{device.name!r} has {format_entries(count, 'refused')}: {cause}"

@@ -35,8 +35,7 @@ NOT_POSSIBLE: Final = handler.PaymentNotice(
 
 def is_cash_top_up(basket: Basket) -> bool:
     """Return True for a new top-up or issue that a tap would now record as paid in cash."""
-    is_new = basket.order is None and basket.corrects is None and basket.credit is None
-    return is_new and basket.operation in TOP_UPS and basket.amount_minor > 0
+    return is_paid_in_cash(basket) and basket.corrects is None
 
 
 def is_paid_in_cash(tap: Basket | Intent) -> bool:

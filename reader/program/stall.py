@@ -26,6 +26,7 @@ from mesh.core.kinds import Role
 from mesh.errors import LocalError, StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, SETTINGS_BYTES_MAX
 from mesh.office.lists import record_prices
+from mesh.office.location import STALL_OFFICE, is_stall_directory
 from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.spreadsheets.prices import PriceRow
 from mesh.office.venue import accept_response, build_bootstrap, create_venue, edit_document, enrol
@@ -35,9 +36,8 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.service.bootstrap_import import submit_bootstrap
 from mesh.payments.service.settings import SETTINGS_FILE, BadSettings
 from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields
-from mesh.shell.identity.authority import AUTHORITY_DIRECTORY
 from mesh.shell.identity.enrolment import make_device
-from mesh.shell.identity.keys import CERTIFICATE_FILE, load_identity
+from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.shell.system.files import (
@@ -51,7 +51,6 @@ from mesh.shell.system.files import (
 from mesh.shell.system.lock import StoreInUse, lock_directory, try_locking
 from reader.register.state import read_register_state
 
-OFFICE: Final = "office"
 ZONE: Final = "stall"
 _MANAGER_NAMES: Final = ("Office", "Manager")
 """Candidate names for the manager device, which must differ from the stall's name."""
@@ -71,7 +70,7 @@ class StallInUse(LocalError):
 
 def is_stall(directory: Path) -> bool:
     """Return True for a stall and False for a missing path. Raises :class:`NoStall` for anything else."""
-    if (directory / OFFICE / AUTHORITY_DIRECTORY).exists() and (directory / CERTIFICATE_FILE).exists():
+    if is_stall_directory(directory):
         return True
     if directory.exists() or directory.is_symlink():
         raise NoStall(
@@ -99,7 +98,7 @@ async def make_stall(
     """Create a stall atomically. Without `prices`, staff enter amounts manually."""
     check_new_stall(directory, name)
     with _staging_directory(directory) as staging:
-        register, office = staging / "stall", staging / "stall" / OFFICE
+        register, office = staging / "stall", staging / "stall" / STALL_OFFICE
         request = make_device(register, name)
         manager = next(candidate for candidate in _MANAGER_NAMES if not same_device_name(candidate, name))
         # A single device sees every tap, so double spending is impossible and no cap is needed.
@@ -219,13 +218,13 @@ def _has_values(text: str, settings: Mapping[str, str | bool]) -> bool:
 
 async def change_prices(directory: Path, prices: Sequence[PriceRow]) -> None:
     """Replace the price list, even while the register runs. Idempotent: repeat it after an interruption."""
-    await record_prices(directory / OFFICE, prices)
+    await record_prices(directory / STALL_OFFICE, prices)
     await _update_register(directory)
 
 
 async def change_cash_rounding(directory: Path, increment_minor: int) -> None:
     """Set the increment to which cash is rounded. Idempotent: repeat it after an interruption."""
-    office = directory / OFFICE
+    office = directory / STALL_OFFICE
     if (await edit_document(office, ConfigEdit())).cash_rounding_minor != increment_minor:
         await edit_document(office, ConfigEdit(cash_rounding_minor=increment_minor))
     await _update_register(directory)
@@ -233,13 +232,13 @@ async def change_cash_rounding(directory: Path, increment_minor: int) -> None:
 
 async def change_seller(directory: Path, details: Mapping[str, str]) -> None:
     """Set validated seller details. Idempotent: repeat it after an interruption."""
-    await change_settings(directory / OFFICE, SettingsChange(typed=details))
+    await change_settings(directory / STALL_OFFICE, SettingsChange(typed=details))
     await _update_register(directory)
 
 
 async def _update_register(directory: Path) -> None:
     """Pass the entries of the stall's office to its register."""
-    data = encode_bootstrap_bundle(await build_bootstrap(directory / OFFICE))
+    data = encode_bootstrap_bundle(await build_bootstrap(directory / STALL_OFFICE))
     try:
         import_bootstrap(load_identity(directory), parse_bootstrap_bundle(data))
     except StoreInUse:

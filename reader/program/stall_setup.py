@@ -11,6 +11,7 @@ from mesh.commands.list_import import ImportDialogue, read_price_file
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
 from mesh.office.list_import import preview_first_prices, preview_prices
+from mesh.office.location import STALL_OFFICE
 from mesh.office.seller import seller_changes, vat_number_warning
 from mesh.office.spreadsheets.prices import PriceRow
 from mesh.office.state import load_office
@@ -18,7 +19,7 @@ from mesh.payments.formats.cash_rounding import NO_ROUNDING, default_increment, 
 from mesh.payments.formats.currencies import known_currency
 from mesh.payments.formats.currency import Currency
 from mesh.shell.identity.keys import load_identity
-from reader.program.stall import OFFICE, change_cash_rounding, change_prices, change_seller, check_new_stall, make_stall
+from reader.program.stall import change_cash_rounding, change_prices, change_seller, check_new_stall, make_stall
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +76,7 @@ def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -
     if (setup.prices, setup.currency, setup.rounding) == (None, None, None) and not setup.seller:
         return
     data = None if setup.prices is None else read_price_file(setup.prices)
-    office = trio.run(partial(load_office, directory / OFFICE, read_only=dialogue.dry_run))
+    office = trio.run(partial(load_office, directory / STALL_OFFICE, read_only=dialogue.dry_run))
     currency = office.config.currency
     if setup.currency is not None and known_currency(setup.currency) != currency:
         raise LocalError(

@@ -159,6 +159,19 @@ def test_retired_register_is_switched_on_again_in_its_bar_and_zone(laptops, stac
     assert len(list(venue.glob("former-register-*/own.db"))) == 1
 
 
+def test_retired_register_whose_store_is_damaged_is_not_taken_for_rescued(laptops):
+    venue = laptops[0]
+    with running_office(venue) as browser:
+        browser.submit(browser.first_page, "/create", name="Riverside")
+        browser.wait_for("/", "The register is running")
+        browser.confirm(browser.submit(browser.get("/devices/show?device=Office register"), "/devices/retire"))
+        assert "may not have been passed on" not in browser.wait_for("/", "The register was retired").text
+    (venue / "register/own.db").write_bytes(b"damaged" * 1000)
+    with running_office(venue) as browser:
+        page = browser.wait_for("/", "Its last sales may not have been passed on")
+        assert "sales are only in" in browser.submit(page, "/computer/register").text
+
+
 def test_original_that_is_started_again_yields_loses_no_sale_and_can_carry_on_later(laptops, stack):
     original, spare, _ = laptops
     with running_office(original) as browser:

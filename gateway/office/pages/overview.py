@@ -108,7 +108,7 @@ def _describe_problems(visit: Visit, replica: Replica, report: NightReport, *, h
     pending += oversold_problems(replica)
     first_backup = "This event has no backup yet" if has_sold and awaits_first_backup(visit.venue) else None
     if reason := visit.office.overdue_backup or first_backup:
-        remedy = BackUp().offer("Download one, and copy it to another disk.")
+        remedy = BackUp().offer("You need a backup on another disk, and its recovery key on paper.")
         # It comes before the other warnings, and has no key, because only a backup may clear it.
         blocking = sum(problem.severity is Severity.BLOCKING for problem in pending)
         pending.insert(blocking, Problem(BACKUP, Severity.WARNING, "backup", reason, remedy))

@@ -74,9 +74,11 @@ def payouts(visit: Visit) -> Page:
     try:
         with open_claims(visit.venue) as opened:
             claims, payers = opened.store.unrejected_ids(), opened.store.payers()
-            if 0 < len(left := claims_in_no_run(claims, runs)) < min(len(claims), _CLAIMS_ASSESSED_MAX):
-                nothing_due, late = _assess(visit, opened.store, left)
-                warnings += reports.late_lines(late)
+            if 0 < len(left := claims_in_no_run(claims, runs)) < len(claims):
+                opened.store.load_of((), visit.office.claim_index)  # This completes the index.
+                warnings += reports.late_lines(_find_late(visit, opened.store, left))
+                if len(left) < _CLAIMS_ASSESSED_MAX:
+                    nothing_due = _count_nothing_due(visit, opened.store, left)
     except StorageError as error:  # Downloads and returned transfers need no claims.
         obstacles.append(message_of(error))
     return Page(
@@ -100,15 +102,21 @@ def payouts(visit: Visit) -> Page:
     )
 
 
-def _assess(visit: Visit, store: ClaimStore, claims: set[bytes]) -> tuple[int, list[LateClaim]]:
-    """Of the claims in no run, count those with nothing due, and return those that came too late for one."""
-    store.load_of((), index := visit.office.claim_index)
+def _find_late(visit: Visit, store: ClaimStore, claims: set[bytes]) -> list[LateClaim]:
+    index = visit.office.claim_index
+    with visit.replica() as replica:
+        cards = replica.holdings.views.cards
+        signed = {index[claim] for claim in claims if cards.payouts.of(index[claim])}
+        return list(find_late_claims(store.load_of(signed, index), cards))
+
+
+def _count_nothing_due(visit: Visit, store: ClaimStore, claims: set[bytes]) -> int:
+    index = visit.office.claim_index
     stored = store.load_of({index[claim] for claim in claims}, index)
     with visit.replica() as replica:
         plan = plan_run(replica.holdings, stored)
-        late = list(find_late_claims(stored, replica.holdings.views.cards))
     due = {one.claim.wristband for one in plan.payments} | {one.wristband for one in plan.held}
-    return sum(index[claim] not in due for claim in claims), late
+    return sum(index[claim] not in due for claim in claims)
 
 
 @routes.action("/payouts/run", "Preparing the payout run", first=SETTLE_FIRST)

@@ -29,6 +29,7 @@ from mesh.office.registry_recovery import continue_from_backup
 from mesh.office.traders.book import TraderBook
 from mesh.office.venue import enrol_locally, read_config
 from mesh.payments.formats.succession import sign_succession
+from mesh.payments.remedies import Caution
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
@@ -56,28 +57,30 @@ def host_register(venue: Path, zone: str | None = None) -> None:
 def add_register(form: Submission) -> Done:
     venue, register = form.venue, form.office.hosting.register
     form.sync()  # The backup may be older than the previous register, or than its bar.
+    warnings = []
     if register.state is HostedState.REMOVED or not (register.directory / CERTIFICATE_FILE).exists():
-        _enrol_successor(form)
+        warnings = _enrol_successor(form)
     elif register.state is not HostedState.ABSENT:  # Otherwise, finish an interrupted attempt.
         raise LocalError("this computer already has a register. Nothing was changed")
     # Its bootstrap bundle lacks what another office did after the backup, and its first sale must not.
     copy_entries(venue / MANAGER_DIRECTORY, register.directory)
     record_location(register.directory / LINK_KEY_FILE)
     _, certificate = read_device_certificates(register.directory)
-    return Done(f"This computer now sells and tops up as {certificate.name}.", _describe_place(venue, certificate))
+    summary = f"This computer now sells and tops up as {certificate.name}."
+    return Done(summary, _describe_place(venue, certificate), *warnings)
 
 
-def _enrol_successor(form: Submission) -> None:
+def _enrol_successor(form: Submission) -> list[Caution]:
     """Replace the office's previous register, if any. Its bar, trader, menu, staff and stock all follow its name."""
     register, authority = form.office.hosting.register, open_authority(form.venue / AUTHORITY_DIRECTORY)
     authority.require_up_to_date()
     previous = max(filter(is_office_register, authority.issued()), key=lambda one: one.receipt_series, default=None)
     if previous is not None and previous in authority.active_devices():
         _retire_previous(form, previous)
-    if register.state is HostedState.REMOVED:
-        _set_aside(register.directory)
+    warnings = _set_aside(register.directory) if register.state is HostedState.REMOVED else []
     name = REGISTER_NAME if previous is None else previous.name
     _enrol(register.directory, name, "both", read_config(form.venue).zone_of(name))
+    return warnings
 
 
 def _retire_previous(form: Submission, previous: DeviceCertificate) -> None:
@@ -101,12 +104,13 @@ def _describe_place(venue: Path, register: DeviceCertificate) -> str:
     return f"{register.name} is {f'in {bar}' if bar else 'on its own'}, and sells for {seller}."
 
 
-def _set_aside(directory: Path) -> None:
+def _set_aside(directory: Path) -> list[Caution]:
     """Keep a removed register's files, because they have its settings and its own copy of its sales."""
     trio.run(wait_until_unlocked, directory)
-    copy_entries(directory, directory.with_name(MANAGER_DIRECTORY))
+    failure = copy_entries(directory, directory.with_name(MANAGER_DIRECTORY))
     series = read_device_certificates(directory)[1].receipt_series
-    rename_into_place(directory, directory.with_name(f"former-{REGISTER_DIRECTORY}-{series}"))
+    rename_into_place(directory, former := directory.with_name(f"former-{REGISTER_DIRECTORY}-{series}"))
+    return [Caution(f"Some of the old register's sales are only in {former}: {failure}.")] if failure else []
 
 
 @routes.action("/computer/resume", "Looking for the original")

@@ -117,10 +117,13 @@ class Claims:
         self.store.set_codes_version(version := page.send_list(CODES, codes))
         return 0 if version == before else len(codes)
 
-    def update_page(self, holdings: Holdings) -> None:
-        """Tell the page what is held back or decided, and withdraw what was rejected while it could not be reached."""
+    def update_page(self, holdings: Holdings, loaded: Sequence[StoredClaim] = ()) -> None:
+        """Tell the page what is held back or decided, and withdraw what was rejected while it could not be reached.
+
+        A caller that has just `loaded` all claims saves decrypting them again.
+        """
         if self.page is not None:
-            stored, on_page = self.store.load(), self.store.expected_on_page()
+            stored, on_page = loaded or self.store.load(), self.store.expected_on_page()
             rejected = (one for one in stored if one.decision is Decision.REJECTED and one.claim.id in on_page)
             self._withdraw_from_page(holdings.views, rejected)
             self.page.send_holds(encode_holds(plan_run(holdings, stored), stored))
@@ -302,8 +305,10 @@ def list_contacts(venue: Path) -> tuple[list[Contact], Currency]:
 
 
 def fetch_claims(venue: Path, page_address: str | None = None) -> Fetched:
-    with open_with_views(venue, page_address, use_page=True) as (claims, views):
+    with open_claims(venue, page_address, use_page=True) as claims, manager_holdings(venue) as holdings:
         if claims.page is None:
             raise PayoutRefused("the event has no guest page. Set one", SetGuestPage().phrase(" with '{} URL'", ""))
-        fetched = claims.fetch()
-        return replace(fetched, late=list(find_late_claims(claims.store.load(), views.cards)))
+        fetched, stored = claims.fetch(), claims.store.load()
+        with suppress(GuestPageError):  # The next fetch updates it.
+            claims.update_page(holdings, stored)
+        return replace(fetched, late=list(find_late_claims(stored, holdings.views.cards)))

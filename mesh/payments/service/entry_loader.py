@@ -6,7 +6,7 @@ so that nothing is dropped unreported.
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, closing
 from dataclasses import dataclass, field
 from functools import partial
@@ -18,6 +18,7 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane
 from mesh.limits import ENTRY_SEQ_MAX
+from mesh.payments.formatting.labels import format_entries
 from mesh.payments.running.device import open_device
 from mesh.payments.service.spool import RequestRejected, submit
 from mesh.payments.storage.salvage import SourceFile, SourceLog
@@ -42,6 +43,17 @@ class LoadResult:
     """Stored, now or earlier, but after a revocation's cutoff."""
     problems: set[str] = field(default_factory=set)
     """What could not be read."""
+
+    def describe_failures(self) -> Iterator[str]:
+        yield from sorted(self.problems)
+        for device, count in self.invalid.items():
+            yield (
+                f"{device.name!r} has {format_entries(count, 'damaged or forged')}; later entries of the same log "
+                "reach the ledger only with an intact copy"
+            )
+        for device, count in self.refused.items():
+            cause = "it is over its quota, or a log has too many gaps or forks"
+            yield f"{device.name!r} has {format_entries(count, 'refused')}: {cause}"
 
 
 async def load_entries(

@@ -37,7 +37,7 @@ async def test_interrupted_creation_is_cleaned_up_and_can_be_retried(tmp_path, m
     assert exists(tmp_path, ".stall.partial/stall/device.pem") and not stall.is_stall(directory)
     await stall.make_stall(directory, "Marie", EUR, PRICES)
     assert not exists(tmp_path, ".stall.partial") and stall.is_stall(directory)
-    office = await load_office(directory / stall.OFFICE)
+    office = await load_office(directory / "office")
     sold = office.views.catalogue.current()
     assert (
         office.config.currency == EUR and sold is not None and [product.name for product in sold.products] == ["Beer"]

@@ -129,7 +129,8 @@ def test_browser_follows_an_imported_claim_through_the_offices_decisions(desk_wi
 
 
 @pytest.mark.parametrize("outcome", ["cancelled", "rejected"])
-def test_office_is_warned_of_a_correction_after_the_export(desk_with_page, guest, outcome):
+def test_office_is_warned_of_a_correction_after_the_export(desk_with_page, guest, outcome, monkeypatch):
+    monkeypatch.setattr("gateway.office.pages.payouts._CLAIMS_ASSESSED_MAX", 0)  # As at a large event.
     desk = desk_with_page
     guest.claim(OTHER_IBAN)
     guest.submit("claim", name="Ada", account=IBAN)
