@@ -3,9 +3,13 @@
 import hashlib
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from mesh.core.codec import encode
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Kind, Lane
+from mesh.errors import PeerError
 from mesh.office.adjustments.manual import REPEATED, check_balance, parse_amount
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, make_plan
 from mesh.office.payouts.planning import event_config
@@ -14,8 +18,8 @@ from mesh.office.traders.book import TraderBook
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Purchase, Reason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.rules import RULES_REFUNDS
-from mesh.payments.entries.sale import LineKind
-from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.entries.sale import LineKind, SaleBody, decode_sale
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.payments.remedies import is_caution, option
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
@@ -121,22 +125,57 @@ def _purchases(holdings: Holdings, card: bytes) -> Iterator[tuple[Movement, Purc
             continue
         tap_ids = {tap.tap_id for tap in sale.taps}
         voids = [other for other in itemised if other.taps[0].voided in tap_ids]
-        purchase = _describe_purchase(sale, voids)
+        purchase = _describe_purchase(sale, voids, _most_still_paid(source, sale))
         left_minor = refundable_minor(account, purchase, source.genesis(sale.taps[0].log).certificate.serial)
         is_refundable = purchase.goods and account.disputed.isdisjoint(purchase.taps)
         yield sale, purchase, left_minor if is_refundable else 0
 
 
-def _describe_purchase(sale: Movement, voids: Sequence[Movement]) -> Purchase:
+def _describe_purchase(sale: Movement, voids: Sequence[Movement], still_paid_minor_max: int) -> Purchase:
     goods = Counter[int | None]()
     paid_minor = 0
     for movement in (sale, *voids):
         goods.update(_goods_by_rate(movement))
         paid_minor -= movement.delta_minor
+    returned_otherwise_minor = max(0, paid_minor - still_paid_minor_max)
     # `refundable_minor` deducts these, whether or not the office knew of the void.
     paid_minor += deposits_and_tips_minor(tap for void in voids for tap in void.taps)
     kept = tuple((rate, gross_minor) for rate, gross_minor in goods.items() if gross_minor > 0)
-    return Purchase(tuple(tap.written for tap in sale.taps), max(0, paid_minor - goods.total()), kept)
+    excluded_minor = max(0, paid_minor - goods.total()) + returned_otherwise_minor
+    return Purchase(tuple(tap.written for tap in sale.taps), excluded_minor, kept)
+
+
+def _most_still_paid(source: HeldCases, sale: Movement) -> int:
+    """Return how much of this wristband's payment the register's refunds can have left, however they were paid.
+
+    A register refunds the last payment first. If D paid 14.00 and then C 13.00, refunds of 18.00 leave D with 9.00.
+    That holds even if D was absent, so that its 5.00 went back in cash, and its account shows no void.
+    """
+    assert sale.receipt is not None
+    if not sale.is_part_payment and len(sale.taps) == 1:
+        return -sale.delta_minor  # Its refunds cannot begin without this wristband.
+    tenders, tap_ids = sale.receipt.tenders, {tap.tap_id for tap in sale.taps}
+    position = next(index for index, tender in enumerate(tenders) if tender.reference in tap_ids)
+    # All cash counts as paid with the last of it, and vouchers as paid first.
+    has_later_cash = any(tender.kind is PaymentMethod.CASH for tender in tenders[position:])
+    earlier = [tender for tender in tenders[:position] if not (has_later_cash and tender.kind is PaymentMethod.CASH)]
+    earlier += (tender for tender in tenders[position:] if tender.kind is PaymentMethod.VOUCHER)
+    receipts = (sale.receipt, *_find_refunds(source, sale.taps[0], sale.receipt.nonce))
+    unrefunded_minor = sum(tender.amount_minor for receipt in receipts for tender in receipt.tenders)
+    return max(0, unrefunded_minor - sum(tender.amount_minor for tender in earlier))
+
+
+def _find_refunds(source: HeldCases, tap: Transaction, nonce: bytes) -> Iterator[SaleBody]:
+    """Yield the receipts with which the register of `tap` has refunded the sale with this nonce."""
+    holdings, register = source.holdings, source.genesis(tap.log).certificate
+    for log_id, genesis in holdings.geneses.items():
+        if genesis.certificate.serial != register.serial or genesis.lane is not Lane.MONEY:
+            continue
+        batches = holdings.batches(log_id, 1, holdings.held_seq(log_id))
+        for entry in (decode_entry(data) for batch in batches for data in batch.entries if nonce in data):
+            with suppress(PeerError):  # A quarantined entry is stored too.
+                if entry.kind == Kind.SALE and (receipt := decode_sale(entry.body)).about == nonce:
+                    yield receipt
 
 
 def _goods_by_rate(movement: Movement) -> Counter[int | None]:

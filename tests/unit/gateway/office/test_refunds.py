@@ -59,6 +59,28 @@ def test_lines_that_the_register_has_refunded_are_left_out(event):
     assert event.journal() == before
 
 
+@pytest.mark.parametrize(
+    ("cash_before", "cash_after", "left_minor"), [(0, 0, 6_50), (1_00, 0, 5_50), (0, 1_00, 6_50), (50, 50, 6_50)]
+)
+def test_part_that_the_register_has_refunded_in_cash_is_left_out(event, cash_before, cash_after, left_minor):
+    guest, friend = event.guest, Wristband(event.venue, 2)
+    friend.issue(event.till.log, 20_00)
+    friends_minor = 9_50 - cash_before - cash_after
+    payments = [(CASH, cash_before), (guest, 10_00), (friend, friends_minor), (CASH, cash_after)]
+    sale, friends = event.buy(BEER, BEER, BEER, payments=[payment for payment in payments if payment[1]])
+    assert event.offered(guest) == [10_00]
+
+    event.bar.log = event.bar.open_log(Lane.MONEY)  # The register was restarted, and the guest is absent.
+    void = friend.void(event.bar.log, friends)
+    tenders = (Tender(PaymentMethod.WRISTBAND, -friends_minor, void.tap_id), Tender(CASH, friends_minor - 13_00, b""))
+    order = Order(b"", 0, 0, 0, (negate_line(BEER), negate_line(BEER)))
+    event.bar.log.append(Kind.SALE, SaleBody(2, void.tap_id, order, tenders, sale.tap_id).encode())
+
+    assert (event.offered(guest), event.offered(friend)) == ([left_minor], [0])
+    event.refund(sale)
+    assert event.offered(guest) == [0]
+
+
 @pytest.mark.parametrize("is_refund_first", [True, False])
 def test_voided_deposit_does_not_lower_a_refund(event, is_refund_first):
     (sale,) = event.buy(BEER, CUP, BEER, CUP)
