@@ -16,16 +16,15 @@ from typing import IO, Final
 
 import apsw
 
-from gateway.office.backup_archive import GZIP_MAGIC
 from gateway.office.backup_encryption import encrypt_into, is_encrypted_to
-from gateway.office.backup_status import read_versions, record_backup, record_download, restored_markers
+from gateway.office.backup_status import read_versions, record_backup, restored_markers
 from gateway.office.change_log import CHANGES_FILE
 from gateway.office.recovery_key import RecoveryKey
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.database import BUSY_MS, DATABASE_FILE
 from mesh.core.kinds import Role
 from mesh.errors import StorageError, TapmeshError
-from mesh.office.backup_remains import BACKUP_SCRATCH, remove_remains, scratch_directory
+from mesh.office.backup_remains import BACKUP_SCRATCH, remove_plain_partial_backups, remove_remains, scratch_directory
 from mesh.office.hosted import LEDGER_DIRECTORY, HostedState, keeps_ledger, read_hosted_state
 from mesh.office.location import STALL_OFFICE, stall_of
 from mesh.office.payouts.claim_store import CLAIMS_FILE
@@ -105,16 +104,15 @@ def save_backup(venue: Path, ledger: Path | None, path: Path) -> None:
     record_backup(venue, versions)  # The operator chose its place, so nothing is left to confirm.
 
 
-def prepare_download(venue: Path, ledger: Path | None) -> IO[bytes]:
-    """Return a new backup in a file without a name, so that nothing is left of it once the caller closes it."""
+def prepare_download(venue: Path, ledger: Path | None) -> tuple[IO[bytes], dict[str, str]]:
+    """Return a new backup, and its versions. The file has no name, so nothing is left once the caller closes it."""
     path = venue / BACKUP_PREFIX
     with _explain_full_disk(venue, path), explain_write_errors(path), ExitStack() as stack:
         file = stack.enter_context(TemporaryFile(dir=venue))
         versions = _write_backup(venue, ledger, file)
         file.flush()
-        record_download(venue, versions)
         stack.pop_all()
-    return file
+    return file, versions
 
 
 @show_step("Writing the backup")
@@ -147,7 +145,8 @@ def _write_backup(venue: Path, ledger: Path | None, file: IO[bytes]) -> dict[str
 
 
 def _remove_interrupted_backups(venue: Path, path: Path) -> None:
-    """Remove their hidden files from beside `path`. Those of releases up to 0.7 are not even encrypted."""
+    """Remove their hidden files from beside `path`."""
+    remove_plain_partial_backups(path.parent)
     remove_remains(venue)
     if any(venue.glob(f"{BACKUP_SCRATCH}*")):
         return  # Another backup is running, and one of those files may be its own.
@@ -155,7 +154,7 @@ def _remove_interrupted_backups(venue: Path, path: Path) -> None:
     for partial in find_partial_files(path.parent):
         with suppress(OSError):
             with partial.open("rb") as file:
-                is_backup = is_encrypted_to(file, key) or file.read(len(GZIP_MAGIC)) == GZIP_MAGIC
+                is_backup = is_encrypted_to(file, key)
             if is_backup or partial.name.startswith(f".{path.name}."):
                 partial.unlink()
 

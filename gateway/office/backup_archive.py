@@ -21,10 +21,10 @@ from typing import IO, Final, cast
 
 from mesh.errors import LocalError, StorageError
 from mesh.limits import BACKUP_BYTES_MAX, BACKUP_FILES_MAX, BACKUP_UNPACKED_BYTES_MAX
+from mesh.office.backup_remains import GZIP_MAGIC
 from mesh.progress import show_step
 from mesh.shell.system.files import open_descriptor, sync_directory, sync_file
 
-GZIP_MAGIC: Final = b"\x1f\x8b"
 _HEADER_BYTES_MAX: Final = 64 * 1024
 """The headers of one member, which `tarfile` reads into memory, or the padding after the last."""
 _NAME_CHARS_MAX: Final = 500

@@ -93,8 +93,8 @@ def is_backed_up(venue: Path) -> bool:
 
 
 def record_download(venue: Path, versions: dict[str, str]) -> None:
-    with explain_write_errors(venue / _DOWNLOADED_FILE):
-        replace_file(venue / _DOWNLOADED_FILE, "\n".join(versions).encode())
+    """If this is lost, the office asks for another download."""
+    replace_advisory_file(venue / _DOWNLOADED_FILE, "\n".join(versions).encode())
 
 
 def require_download(venue: Path) -> dict[str, str]:

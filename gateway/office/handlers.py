@@ -35,6 +35,8 @@ class Download:
     content_type: str
     content: bytes | Path | IO[bytes]
     """An open file is closed once it is sent, so only a page may return one: a job's result can be fetched again."""
+    on_complete: Callable[[], None] | None = None
+    """Called unless the browser aborts the download of a file."""
 
 
 class Done:

@@ -24,7 +24,7 @@ from mesh.errors import LocalError, TapmeshError
 from mesh.limits import BACKUP_BYTES_MAX
 from mesh.office.backup import read_backup_time_ms
 from mesh.office.backup_remains import RESTORE_SCRATCH, remove_remains, scratch_directory
-from mesh.office.hosted import LEDGER_DIRECTORY, HostedState, keeps_ledger, read_hosted_state
+from mesh.office.hosted import LEDGER_DIRECTORY, SUPERSEDED_FILE, HostedState, keeps_ledger, read_hosted_state
 from mesh.office.location import is_stall_directory, stall_of, venue_of
 from mesh.payments.formatting.labels import format_local_minute
 from mesh.payments.remedies import Caution
@@ -32,7 +32,7 @@ from mesh.payments.service.settings import SETTINGS_FILE, read_settings_file
 from mesh.progress import track
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_KEY_FILE, open_authority
 from mesh.shell.identity.keys import LINK_KEY_FILE, LOG_TOKEN_FILE, load_identity, read_device_certificates
-from mesh.shell.identity.restore_detection import mark_as_copy
+from mesh.shell.identity.restore_detection import mark_as_copy, mark_as_recovered_before
 from mesh.shell.storage.store import OWN_FILE
 from mesh.shell.system.files import (
     explain_write_errors,
@@ -177,6 +177,10 @@ def _mark_copies(event: Path, separate: Path | None) -> None:
     mark_as_copy(event / AUTHORITY_DIRECTORY / ROOT_KEY_FILE)
     if is_hosted:
         mark_as_copy(hosted / LINK_KEY_FILE)
+    if (hosted / SUPERSEDED_FILE).exists():
+        # The laptop had stopped following the event. What it had of the other office must not pass for a sync.
+        (hosted / SUPERSEDED_FILE).unlink()
+        mark_as_recovered_before(event / AUTHORITY_DIRECTORY / ROOT_KEY_FILE)
 
 
 def _can_host(ledger: Path) -> bool:

@@ -309,4 +309,5 @@ def _download(download: Download) -> Response:
     headers = {**HEADERS, "content-disposition": f"attachment; filename*=UTF-8''{quote(download.name, safe='')}"}
     if isinstance(download.content, bytes):
         return Response(HTTPStatus.OK, download.content_type, download.content, headers=headers)
-    return Response(HTTPStatus.OK, download.content_type, b"", headers=headers, file=download.content)
+    file, on_last_chunk = download.content, download.on_complete
+    return Response(HTTPStatus.OK, download.content_type, b"", headers=headers, file=file, on_last_chunk=on_last_chunk)

@@ -20,6 +20,7 @@ from gateway.office.progress import describe_failure
 from mesh.core.log_flags import is_decision_log
 from mesh.errors import LocalError
 from mesh.messages import _, join
+from mesh.office.hosted import is_superseded
 from mesh.office.ledger_link import sync_after_round
 from mesh.office.publishing import PublishingRound
 from mesh.office.registry_recovery import recover_registry
@@ -49,6 +50,11 @@ RECOVER_S: Final = 12.0
 """The interval at which the registry takes over what other offices enrolled or revoked."""
 RETRY_S: Final = 5.0
 ROUND_S_MAX: Final = 600.0
+HANDOVER_S: Final = 20.0
+REST_S: Final = 300.0
+"""An office whose ledger was taken over syncs only for `HANDOVER_S`, at this interval. It has the same identity as the
+office that took over, so each displaces the other's links."""
+_RESTING: Final = "Sync is paused, because another computer has taken over"
 _SAVE_S: Final = 30.0
 
 
@@ -78,6 +84,7 @@ class BackgroundSync:
         """The devices that the last publishing round reached."""
         self.confirmations = ListConfirmations(self._directory)
         self._saved_at = self._republish_at = 0.0
+        self._connected_at = time.time()
         self._published: object = None
         self._discovered: set[str] = set()
         self._is_paused = self._has_started = False
@@ -127,7 +134,19 @@ class BackgroundSync:
                 self.state = _("Sync failed: {reason}").format(reason=describe_failure(errors))
                 await trio.sleep(RETRY_S)
             self.state = _("Sync is paused while a change or a command is running")
+            if self._has_handed_over():
+                await self._rest()
             await self._wait_until_free()
+
+    def _has_handed_over(self) -> bool:
+        has_synced = self.synced_at is not None and self.synced_at > self._connected_at + HANDOVER_S
+        return has_synced and self._round_wanted is None and is_superseded(self._venue)
+
+    async def _rest(self) -> None:
+        self.state = _RESTING
+        with trio.move_on_after(REST_S):
+            while self._has_handed_over() and not is_locked(self._directory):  # noqa: ASYNC110
+                await trio.sleep(POLL_S)
 
     @contextmanager
     def _show_step(self, label: str) -> Iterator[Update]:
@@ -158,6 +177,7 @@ class BackgroundSync:
             self._has_started = True
         async with open_device(self._directory) as device:
             self.confirmations = ListConfirmations(self._directory)  # A command may have added some.
+            self._connected_at = time.time()
             async with trio.open_nursery() as nursery:
                 config = device.venue.document()
                 device.node.zone = "" if config is None else config.zones[0]
@@ -176,7 +196,7 @@ class BackgroundSync:
             await device.checkpoints.wait_until_saved()
 
     def _must_disconnect(self, settings: NetworkSettings) -> bool:
-        return self._is_paused or is_awaited(self._directory) or settings != self._settings
+        return self._is_paused or is_awaited(self._directory) or settings != self._settings or self._has_handed_over()
 
     async def _serve_status(self, device: Device) -> None:
         """The night report asks the running program for its links."""

@@ -53,6 +53,10 @@ def read_hosted_state(directory: Path) -> HostedState:
     return HostedState.ENABLED
 
 
+def is_superseded(venue: Path) -> bool:
+    return (venue / LEDGER_DIRECTORY / SUPERSEDED_FILE).exists()
+
+
 def is_office_register(device: DeviceCertificate) -> bool:
     """Return True if the device has a name that an office gives to the register on its own computer."""
     return re.fullmatch(rf"{REGISTER_NAME}( \d+)?", device.name) is not None

@@ -76,6 +76,8 @@ class Response:
     headers: Mapping[str, str] = field(default_factory=dict)
     file: Path | IO[bytes] | None = None
     """A file to stream in place of `body`. An open one is sent from its start, and then closed."""
+    on_last_chunk: Callable[[], None] | None = None
+    """Called in a thread when only the end of `file` is left to send, so before the client can act on having it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -308,6 +310,8 @@ async def _send_message(client: _Client, response: Response, file: IO[bytes] | N
     if with_body and file is not None:
         file.seek(0)
         while chunk := await trio.to_thread.run_sync(file.read, _FILE_CHUNK_BYTES):
+            if response.on_last_chunk is not None and file.tell() == size:
+                await trio.to_thread.run_sync(response.on_last_chunk)
             await _send(client, data + (connection.send(h11.Data(data=chunk)) or b""))
             data = b""
     elif with_body:

@@ -52,7 +52,7 @@ def confirm_sheet_in_browser(user):
 
 
 def make_backup(venue, ledger=None):
-    with prepare_download(venue, ledger) as file:
+    with prepare_download(venue, ledger)[0] as file:
         file.seek(0)
         return file.read()
 

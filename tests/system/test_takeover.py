@@ -172,8 +172,8 @@ def test_retired_register_whose_store_is_damaged_is_not_taken_for_rescued(laptop
         assert "sales are only in" in browser.submit(page, "/computer/register").text
 
 
-def test_original_that_is_started_again_yields_loses_no_sale_and_can_carry_on_later(laptops, stack):
-    original, spare, _ = laptops
+def test_original_that_is_started_again_yields_loses_no_sale_and_can_carry_on_later(laptops, stack, monkeypatch):
+    original, spare, third = laptops
     with running_office(original) as browser:
         bar = create_event(browser, stack)
         browser.wait_for("/", "The ledger is running")
@@ -195,7 +195,15 @@ def test_original_that_is_started_again_yields_loses_no_sale_and_can_carry_on_la
             eventually(lambda: not is_locked(original / "ledger"))
             sell_and_settle(bar)
             eventually(lambda: posted_minor(spare) == 1600)
+            with monkeypatch.context() as patched:
+                patched.setattr("gateway.office.sync.HANDOVER_S", 1.0)
+                browser.wait_for("/", "Sync is paused, because another computer has taken over")
+                assert not is_locked(original / "manager")
+            restore_superseded = prepare_restore(browser)
         assert copy.office.hosting.ledger.state is HostedState.ENABLED
+    with running_office(third) as alone:
+        assert TAKEN_OVER not in (page := restore_superseded(alone)).text
+        assert "Continue from the backup?" in alone.submit(page, "/computer/resume", original_is_off="on").text
     by_hand = run(GATEWAY, "run", "--dir", original / "ledger", *LOCAL_OPTIONS, "--json")
     assert by_hand.returncode and '"ready"' not in by_hand.stdout
     assert "another computer has taken over" in unwrap(by_hand.stderr)

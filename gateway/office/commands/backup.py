@@ -14,6 +14,7 @@ from mesh.errors import LocalError
 from mesh.office.hosted import LEDGER_DIRECTORY, keeps_ledger
 from mesh.office.location import is_stall_directory, remember_venue, stall_of
 from mesh.shell.system.files import open_file, write_new_file
+from mesh.shell.system.interrupts import interrupt_on_stop
 
 
 @click.command("backup")
@@ -32,7 +33,8 @@ def backup_command(file: Path, venue: Path, ledger_dir: Path | None, *, no_ledge
     if ledger_dir and no_ledger:
         raise click.UsageError("give either --ledger-dir or --no-ledger")
     ledger = None if no_ledger else backup.find_ledger_directory(venue, ledger_dir)
-    backup.save_backup(venue, ledger, file)
+    with interrupt_on_stop():
+        backup.save_backup(venue, ledger, file)
     if not backup_status.is_sheet_confirmed(venue):
         raise LocalError(
             f"{file} was written, but does not count as a backup yet: only the recovery key opens it, and you have not "
@@ -86,7 +88,7 @@ def restore_command(file: Path, directory: Path, key: str | None) -> None:
     """
     from gateway.office.restore import describe_restore, restore_event  # noqa: PLC0415
 
-    with open_file(file, meaning="the backup") as backup:
+    with interrupt_on_stop(), open_file(file, meaning="the backup") as backup:
         restore_event(backup, directory, partial(_ask_for_key, key), allows_stall=True)
     remember_venue(directory)
     echo_lines(describe_restore(directory))

@@ -1,6 +1,7 @@
 """The Backup page: the recovery key's sheet, the download, and their confirmations."""
 
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 
 from gateway.office import backup_status
@@ -54,7 +55,9 @@ def download_backup(visit: Visit) -> Download:
     else:
         ledger = find_default_ledger(visit.venue)
     name = f"{BACKUP_PREFIX}-{datetime.now().astimezone():%Y-%m-%d-%H%M}.tar.gz.age"
-    return Download(name, "application/octet-stream", prepare_download(visit.venue, ledger))
+    file, versions = prepare_download(visit.venue, ledger)
+    on_complete = partial(backup_status.record_download, visit.venue, versions)
+    return Download(name, "application/octet-stream", file, on_complete)
 
 
 @routes.action("/backup/confirm", "Saving")

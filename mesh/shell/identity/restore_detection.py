@@ -71,5 +71,11 @@ def mark_as_copy(key_file: Path) -> None:
         write_new_file(directory / _ELSEWHERE, b"")
 
 
+def mark_as_recovered_before(key_file: Path) -> None:
+    """For an authority that has synced with a copy of itself, and therefore has logs that it did not write."""
+    with suppress(AlreadyExists):
+        write_new_file(key_file.parent / LOCATIONS_DIRECTORY / _ELSEWHERE, b"")
+
+
 def _read_markers(key_file: Path) -> set[str]:
     return {path.name for path in (key_file.parent / LOCATIONS_DIRECTORY).glob("[0-9]*")}

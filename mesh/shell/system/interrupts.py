@@ -26,6 +26,20 @@ def receive_signals(names: tuple[str, ...] = STOP) -> AbstractContextManager[Asy
     return trio.open_signal_receiver(*(getattr(signal, name) for name in names if hasattr(signal, name)))
 
 
+@contextmanager
+def interrupt_on_stop() -> Iterator[None]:
+    """Let a closed terminal or `kill` unwind the block as Ctrl-C does, so that it cleans up."""
+    numbers = [getattr(signal, name) for name in STOP_OR_HANG_UP if hasattr(signal, name)]
+    fatal = [number for number in numbers if signal.getsignal(number) is signal.SIG_DFL]  # Not under `nohup`.
+    for number in fatal:
+        signal.signal(number, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        for number in fatal:
+            signal.signal(number, signal.SIG_DFL)
+
+
 def _interrupt_self() -> None:
     if sys.platform == "win32":
         signal.raise_signal(signal.SIGINT)  # `os.kill` would end the process outright.

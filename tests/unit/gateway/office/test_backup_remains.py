@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from mesh.office.backup_remains import BACKUP_SCRATCH, scratch_directory
-from tests.support.backups import back_up_in_office, key_end, make_backup
+from tests.support.backups import back_up_in_office, key_end, make_backup, recovery_key
 from tests.support.deadline import DEADLINE_S
 from tests.support.devices.joining import make_event
 from tests.support.guest_page import IBAN, GuestEvent, create_office
@@ -33,7 +33,21 @@ def add_and_die(archive, source, name, add=backup._add_member):
 backup._add_member = add_and_die
 main(sys.argv[1:])
 """
-OLD_REMAINS = ("exports/full-backup/full-backup-2031-07-04-0300.tar.gz", ".backup-k3x_9q2m/snapshot")
+STOPPED_RESTORE = """
+import signal, sys
+from gateway.office import restore
+from mesh.cli import main
+
+signal.signal(signal.{name}, signal.SIG_DFL)
+restore._check_devices = lambda *_: signal.raise_signal(signal.{name})
+main(sys.argv[1:])
+"""
+OLD_REMAINS = (
+    "exports/full-backup/full-backup-2031-07-04-0300.tar.gz",
+    "exports/.inside.tar.gz.0123456789abcdef.partial",
+    ".inside.tar.gz.0123456789abcdef.partial",
+    ".backup-k3x_9q2m/snapshot",
+)
 
 
 def files_in(directory):
@@ -70,7 +84,7 @@ def test_upgrade_removes_the_copies_of_earlier_releases(venue, opens_office):
                 browser.get("/")
         else:
             tapmesh("venue", "show", "--venue", venue)
-        assert list(venue.glob(".backup-*")) == [running]
+        assert list(venue.glob(".*")) == [running]
     assert files_in(venue / "exports") == ["bank/payouts-1.xml"]
 
 
@@ -95,6 +109,27 @@ def test_killed_backup_leaves_no_key_and_the_next_removes_the_rest(venue, tmp_pa
     tapmesh(*command, stick / "monday.age")
     assert files_in(stick) == [other_event.name, "friday.tar.gz", "monday.age"]
     assert not list(venue.glob(".*"))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("name", ["SIGHUP", "SIGTERM"])
+def test_stopped_restore_leaves_nothing(venue, tmp_path, name):
+    (spare := tmp_path / "spare").mkdir()
+    (file := tmp_path / "backup.age").write_bytes(make_backup(venue))
+    command = ("venue", "restore", file, spare / "event", "--key", recovery_key(venue))
+    script = STOPPED_RESTORE.format(name=name)
+    stopped = subprocess.run([sys.executable, "-c", script, *command], cwd=TREE, timeout=DEADLINE_S, check=False)
+    assert stopped.returncode and not list(spare.iterdir())
+
+
+def test_aborted_download_cannot_be_confirmed(venue):
+    (venue / "manager/padding").write_bytes(random.Random(1).randbytes(16 * 2**20))  # More than the sockets buffer.
+    with running_office(venue) as browser:
+        with browser.http.stream("GET", "/backup/download") as response:
+            assert next(response.iter_raw()).startswith(b"age")
+        assert (
+            "Download the backup first" in browser.submit(browser.get("/backup"), "/backup/confirm", stored="on").text
+        )
 
 
 def test_erasure_removes_hidden_copies_and_names_the_backups_that_were_put_there(tmp_path):

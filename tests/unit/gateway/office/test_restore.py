@@ -162,7 +162,7 @@ def test_separate_ledger_is_kept_and_hosted_if_it_can_be(tmp_path, venue, roles)
 @pytest.mark.parametrize("top", ["event/", "./event/", "Fête 2031/", "ledger/", "home/ann/event/", "./"])
 def test_directory_that_was_packed_by_hand_or_on_a_mac_is_restored(backup, venue, top):
     files = {name.removeprefix("event/"): content for name, content in read_files(backup).items()}
-    remains = {"exports/full-backup/full-backup-1.tar.gz": backup, ".backup-k3x/snapshot": b"claims"}
+    remains = {"exports/full-backup/full-backup-1.tar.gz": backup, ".backup-k3x_9q2m/snapshot": b"claims"}
     packed = {top + name: content for name, content in (files | remains).items()}
     attributes = {str(path.with_name(f"._{path.name}")): bytes(163) for path in map(PurePath, ["event", *packed])}
 
@@ -199,12 +199,12 @@ def test_stall_is_restored_by_command_with_its_register_but_not_on_the_first_pag
 
 
 def test_remains_of_a_killed_restore_are_removed_but_not_those_of_a_running_one(backup, venue):
-    killed, running = (venue.with_name(f".tapmesh-restore-{number}") for number in range(2))
+    killed, running = (venue.with_name(f"unfinished-tapmesh-restore-{number:08}") for number in range(2))
     (killed / "event").mkdir(parents=True)
     running.mkdir()
     with try_locking(running):
         restore_event(io.BytesIO(backup), venue, pytest.fail)
-    assert sorted(venue.parent.iterdir()) == [running, venue]
+    assert sorted(venue.parent.iterdir()) == [venue, running]
 
 
 def test_existing_directory_is_left_alone(backup, venue):
