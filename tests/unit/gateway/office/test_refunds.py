@@ -70,11 +70,11 @@ def test_part_that_the_register_has_refunded_in_cash_is_left_out(event, cash_bef
     sale, friends = event.buy(BEER, BEER, BEER, payments=[payment for payment in payments if payment[1]])
     assert event.offered(guest) == [10_00]
 
-    event.bar.log = event.bar.open_log(Lane.MONEY)  # The register was restarted, and the guest is absent.
-    void = friend.void(event.bar.log, friends)
+    later_log = event.bar.open_log(Lane.MONEY)  # The register was restarted, and the guest is absent.
+    void = friend.void(later_log, friends)
     tenders = (Tender(PaymentMethod.WRISTBAND, -friends_minor, void.tap_id), Tender(CASH, friends_minor - 13_00, b""))
     order = Order(b"", 0, 0, 0, (negate_line(BEER), negate_line(BEER)))
-    event.bar.log.append(Kind.SALE, SaleBody(2, void.tap_id, order, tenders, sale.tap_id).encode())
+    later_log.append(Kind.SALE, SaleBody(2, void.tap_id, order, tenders, sale.tap_id).encode())
 
     assert (event.offered(guest), event.offered(friend)) == ([left_minor], [0])
     event.refund(sale)
