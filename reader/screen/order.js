@@ -86,6 +86,10 @@ export class Order {
     return !this.goods.size && !this.back.size;
   }
 
+  get isGiveaway() {
+    return this.less !== "" && this.less !== "staff";
+  }
+
   // Return the pseudo-product for an open amount. Equal amounts share a line.
   openAmount(price) {
     const known = [...this.goods.keys()].find((product) => !product.number && product.price === price);
@@ -109,7 +113,6 @@ export class Order {
     const counts = back ? this.back : this.goods, left = (counts.get(product) ?? 0) - quantity;
     if (left > 0) counts.set(product, left);
     else counts.delete(product);
-    if (this.isEmpty) Object.assign(this, { minute: undefined, tip: 0, withdrawn: [] });
   }
 
   // Add another order's items, which must be from the same price list.
@@ -124,8 +127,8 @@ export class Order {
 
   price(product, minute) {
     const full = this.prices.at(product, this.isEmpty ? minute : this.minute);
-    if (this.less === "staff") return Math.min(full, product.staff ?? full);
-    return this.less ? 0 : full;
+    if (this.isGiveaway) return 0;
+    return this.less ? Math.min(full, product.staff ?? full) : full;
   }
 
   // Return each line as { quantity, product, amount, isBack, isAutomatic }. Automatic deposits follow the goods.

@@ -22,6 +22,7 @@ import { TEXTS } from "./texts.js";
 import { fetchJson, reportPaints, Wire } from "./wire.js";
 
 const POLL_MS = 3000;
+const CHOICES_MS = 30_000; // A discount, quantity or Takeaway that no item has followed by then was for a guest who has left.
 const DESK_DELAY_MS = 50; // Redraw the desk after the result has been painted (experiments/015_screen).
 
 // A phone or a zoomed page has no half for the guest.
@@ -40,7 +41,9 @@ class App {
     this.screen = screen;
     this.state = EMPTY_STATE;
     this.about = { name: "", minute: 0, needs_sign_in: false, may: [], takes: [] };
-    this.change = 0; // Of this screen's latest payment.
+    this.change = 0; // Of this screen's latest payment, until the next one begins.
+    this.isChangeOver = false;
+    this.wasDismissed = false; // True if staff have hidden the current state.
     this.pricedBar = ""; // The menuKey() of the loaded prices.
     this.submenu = ""; // The open payment submenu: "cash", "another" or none.
     this.isAdding = false; // True while the order being entered is to join the open one by itself.
@@ -51,7 +54,7 @@ class App {
     this.look = { theme: "dark", stands: location.search === "?upright" ? "beside" : "across", ...load("look") };
     this.preview = new Preview();
     this.wire = new Wire(screen.id, {
-      onOpen: () => this.orders.askAgain(),
+      onOpen: () => this.onOpen(),
       onState: (state) => this.onState(state),
       onPreview: (state) => this.preview.prepare(cardFace({ __proto__: this, state, change: state.change ?? this.change })),
       onMissed: () => this.orders.onMissed(),
@@ -63,6 +66,8 @@ class App {
     this.closing = new Closing(this);
     this.quantity = new QuantityKeys(this);
     this.sell = sellKeys(this);
+    this.touchedAt = 0;
+    for (const input of ["pointerdown", "keydown"]) addEventListener(input, () => { this.touchedAt = performance.now(); });
     this.setLook({});
     reportPaints(this.wire);
     onButton(query(".card"), (button) => this.touchCard(button));
@@ -131,17 +136,23 @@ class App {
 
   // -- Messages from the reader --
 
+  // A command may have been lost with the connection, so the next state is not its reply.
+  onOpen() {
+    this.isSigningIn = false;
+    this.orders.askAgain();
+  }
+
   onState(state) {
     const isNew = this.state.number !== undefined && state.number !== this.state.number;
-    if (state.number !== this.state.number) this.submenu = "";
+    if (isNew) Object.assign(this, { submenu: "", wasDismissed: false });
     // A tablet that is being paired has its key only now. Without /about, the reader is closed.
     if (this.state.number === undefined) this.poll().then(() => this.drawHome());
     else if (!state.behind !== !this.state.behind) this.poll();
     if (state.open_order !== this.takenOver) this.takenOver = "";
     this.state = state;
-    this.change = state.change ?? this.change;
     this.since = performance.now();
     setDecimals(state.decimals);
+    this.followGuest();
     this.orders.onState(state);
     this.amendAtStall();
     clearTimeout(this.cardTimer);
@@ -162,6 +173,24 @@ class App {
     if (state.light === "plain" && state.ms) this.poll(); // A sign-in or drawer command may have changed /about.
   }
 
+  // Drop what was meant for a guest whose turn is over.
+  followGuest() {
+    const { state, desk, order } = this;
+    if (state.paid_order || state.light === "green") this.isChangeOver = false;
+    else if (state.open_order && this.isOwn) this.isChangeOver = true;
+    this.change = this.isChangeOver ? 0 : state.change ?? this.change;
+    if (desk.side?.isOver?.()) desk.close();
+    // Staff may have chosen it too late for the order that was open. Unlike the other choices, it has no lit key.
+    if (this.openOrder && this.openOrder !== state.open_order && order.isGiveaway) this.dropChoices();
+    this.openOrder = this.isOwn ? state.open_order : "";
+  }
+
+  // Close the desk's prompt once the open order has ended, or its answer would go to the next guest's.
+  tiePromptToOrder() {
+    const id = this.state.open_order;
+    if (id) this.desk.side.isOver = () => this.state.open_order !== id;
+  }
+
   // The cashier goes on before /about has confirmed it. The reader checks every command anyway.
   onSignedIn() {
     this.signIns += 1;
@@ -178,8 +207,14 @@ class App {
   onRejected(saved) {
     this.isAdding = false;
     const order = this.restore(saved);
-    if (this.hasPrices) this.order.join(order);
-    else if (!this.desk.isOpen) this.desk.typed ||= typedMoney(order.total);
+    if (!this.hasPrices) {
+      if (!this.desk.isOpen) this.desk.typed ||= typedMoney(order.total);
+      return;
+    }
+    // A discount must not spread between this order and one that staff have begun meanwhile.
+    if (order.less === this.order.less) return this.order.join(order);
+    this.orders.edit(order);
+    this.sell.list();
   }
 
   onDisconnect(reason) {
@@ -196,6 +231,7 @@ class App {
     this.about = about;
     if (about.language && about.language !== LANGUAGE && this.isIdle) return location.reload();
     drawStatus(about);
+    if (performance.now() - this.touchedAt > CHOICES_MS) this.dropChoices();
     // An order in progress keeps its price list.
     if ((about.list !== this.prices.list || (about.list && menuKey(about) !== this.pricedBar)) && this.order.isEmpty) await this.loadPrices();
     else if (minuteBefore !== this.minute && this.prices.changesByTheHour && this.order.isEmpty) this.drawHome();
@@ -236,7 +272,18 @@ class App {
 
   remove(product, { back }) {
     this.order.remove(product, { back, quantity: this.quantity.take() });
+    this.dropChoices();
     this.edited();
+  }
+
+  // Forget the discount, Takeaway, tip and quantity of an order without items, which the next guest would inherit.
+  dropChoices() {
+    const { isEmpty, less, prices } = this.order;
+    if (!isEmpty) return;
+    this.orders.draft = new Order(prices);
+    this.quantity.set(1);
+    if (less) this.sell.list();
+    else this.sell.bar();
   }
 
   addAmount(amount) {
@@ -244,6 +291,7 @@ class App {
   }
 
   addTip(amount) {
+    if (this.order.isEmpty) return; // Its last item was removed while the tip was being typed.
     this.order.tip = toMinor(amount);
     this.edited();
   }
@@ -285,6 +333,7 @@ class App {
     this.repeat = (approval) => this.wire.do(approval + command);
     this.wire.do(command);
     this.submenu = "";
+    this.dropChoices();
   }
 
   // False if this screen is serving another guest than the one who is paying.
@@ -334,7 +383,9 @@ class App {
   amend(approval) {
     this.repeat = (given) => this.amendment && this.amend(given);
     this.isAdding = false;
+    const { less } = this.order;
     this.orders.amend(approval);
+    if (less) this.sell.list();
     this.drawSell();
   }
 
@@ -354,11 +405,13 @@ class App {
     if (this.about.needs_sign_in) return signIn(this);
     this.repeat = (given) => this.resume(order.save(), given); // The same minute, and so the same command.
     this.orders.submit(order, { isNew: false, approval });
+    this.dropChoices();
     this.drawSell();
   }
 
   edit(saved) {
     const order = this.restore(saved);
+    this.desk.close(); // Its prompt was for another order.
     if (this.hasPrices) this.orders.edit(order);
     else {
       this.orders.discard(saved.id);
@@ -389,12 +442,12 @@ class App {
 
   // Hide a message or a receipt before its time.
   dismiss() {
-    this.dismissed = this.state.number;
+    this.wasDismissed = true;
     this.drawCard();
   }
 
   get isDismissed() {
-    return this.state.ms > 0 && this.state.number === this.dismissed;
+    return this.state.ms > 0 && this.wasDismissed;
   }
 
   // True if the state has something for the guest's phone, which stays until staff touch Done.
@@ -412,7 +465,10 @@ class App {
   }
 
   touchCard({ act, isOrderLine }) {
-    if (isOrderLine || performance.now() - this.since >= DEBOUNCE_MS) act();
+    if (!isOrderLine && performance.now() - this.since < DEBOUNCE_MS) return;
+    const { side } = this.desk;
+    act();
+    if (this.desk.isOpen && this.desk.side !== side) this.tiePromptToOrder();
   }
 
   // -- Drawing --
@@ -449,7 +505,10 @@ class App {
     desk.refresh();
     if (this.closing.onState(state, isNew)) return this.sell.bar();
     if (isNew && state.sheet) desk.sheet(state.sheet, offers[0]);
-    else if (isNew && offers.length > 1 && !state.table.length && this.isOwn) desk.menu(state.word, () => offers, { wide: true });
+    else if (isNew && offers.length > 1 && !state.table.length && this.isOwn) {
+      desk.menu(state.word, () => offers, { wide: true });
+      desk.side.isOver = () => this.state.number !== state.number; // The offers are for one wristband.
+    }
     this.sell.bar();
   }
 
