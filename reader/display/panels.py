@@ -350,6 +350,9 @@ def _green(screen: Green, currency: Currency, cash_increment: int) -> Panel:
         staff = sentences(staff, payment_text.cash_text(intent.cash_minor, currency))
     if intent.order is not None and intent.order.payments and is_served(intent):
         staff = sentences(staff, _("Total paid: {amount}.").format(amount=currency.format(intent.order.total_minor)))
+    elif intent.order is not None and intent.order.payments and intent.order.total_minor < 0:
+        refunded = currency.format(-intent.order.total_minor)
+        staff = sentences(staff, _("Total refunded: {amount}.").format(amount=refunded))
     if notes := remainder_notes(screen, currency):
         staff = sentences(staff, *notes)
     if intent.operation in SHOWS_NUMBER or operation is CREW_ALLOWANCE:
