@@ -136,7 +136,7 @@ class CheckoutStatus:
     cash_due_minor: int | None = None
     """The amount due in cash, negative if the guest gets it. None if cash cannot settle the order."""
     change_minor: int | None = None
-    """The change of this screen's latest payment. None if it has taken none since the reader started."""
+    """The change of this screen's latest order. None if it has opened none since the reader started."""
     has_top_up_receipt: bool = False
     """True if the register's latest payment is a top-up of this screen."""
 

@@ -62,6 +62,8 @@ from reader.tap.ports import ReaderIdentity
 from reader.tap.venue_views import VenueViews
 
 COMMANDS_WAITING_MAX: Final = 16
+FIRST_STATE_BYTES: Final = 5
+"""The size of the random number of the screens' first state, well within `SCREEN_NUMBER_DIGITS_MAX`."""
 ACKNOWLEDGEMENT_POLL_S: Final = 0.25
 SHUTDOWN_SYNC_S_MAX: Final = 5.0
 SHUTDOWN_POLL_S: Final = 0.05
@@ -172,6 +174,7 @@ class _ReaderApp:
             obstacle=self._obstacle,
             backlog=lambda: self._catch_up.backlog,
             night=lambda: self._night_commands.status(runtime.unix_ms()),
+            first_number=int.from_bytes(runtime.random_bytes(FIRST_STATE_BYTES)),
         )
         self._live.follow_up = lambda result: guest_link_panel(device, result)
         self._statement_times = StatementTimes(device, self._live)

@@ -101,6 +101,11 @@ export class Closing {
     if (!this.app.state.night.opening) proceed?.();
   }
 
+  // The command to open the night may have been lost with the connection.
+  onReconnected() {
+    this.afterOpening = null;
+  }
+
   // Called when the selling view returns.
   end() {
     this.isCounted = false;

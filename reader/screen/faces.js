@@ -11,6 +11,7 @@ export function cardFace(app) {
   const isNextPayment = !isFree && isOwn && state.light !== "green" && (!!state.open_order || !!state.amount);
   const change = about.takes.includes("cash") && !isNextPayment && !state.sheet ? app.change : 0;
   const warnings = about.clock_is_wrong && isFree ? [TEXTS.clockIsWrong] : [];
+  if (app.order.isEmpty && app.order.isGiveaway) warnings.push(TEXTS.less[app.order.less]); // No line of the order says so yet.
   const notes = change ? [TEXTS.changeDue(money(change)), ...warnings] : warnings;
   if (!isFree) return { ...readerFace(app), notes };
   if (app.isEntering) return { ...orderFace(app), notes };

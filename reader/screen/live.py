@@ -46,7 +46,7 @@ class _TransientPanel:
 class LiveScreen:
     """A `Display` for pages and terminals. Viewers pull the latest state, so a slow one just skips states."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - one for each thing that a screen shows
         self,
         machine: Callable[[], TapState],
         currency: Callable[[], Currency],
@@ -57,10 +57,12 @@ class LiveScreen:
         *,
         backlog: Callable[[], Backlog | None] = lambda: None,
         night: Callable[[], NightStatus] = NightStatus,
+        first_number: int = 0,
     ) -> None:
         """`abilities` returns what prompts may offer, and `obstacle` a reason to take no orders.
 
-        `painted(tap_id, at_us)` is called once for each tap result that a page has painted.
+        `painted(tap_id, at_us)` is called once for each tap result that a page has painted. `first_number` must be
+        far from that of an earlier process, or an open page would take a new state for one that it has seen.
         """
         self._machine, self._currency, self._abilities, self._obstacle = machine, currency, abilities, obstacle
         self._now_us, self._painted = now_us, painted
@@ -68,12 +70,12 @@ class LiveScreen:
         self.follow_up: Callable[[Green], Panel | None] = lambda result: None
         """May return a panel for the guest who made a tap. It is called only once the result has expired."""
         self._following: Callable[[], Panel | None] | None = None
-        self.number = 0
+        self.number = first_number
         """The sequence number of the state that all screens share."""
         self.payments = PaymentTracker()
         self.previewers: dict[Callable[[ScreenState], None], str] = {}
         """The viewers that lay out a result in advance, and the names of their screens."""
-        self._latest_number = 0
+        self._latest_number = first_number
         self._replies: dict[str, tuple[int, _TransientPanel]] = {}
         """By screen, the number and panel of a reply that is newer than the shared state."""
         self._is_about_order = False

@@ -80,6 +80,8 @@ class PaymentTracker:
         if isinstance(screen, Red) and screen.basket is not None:
             self.has_receipt, self._top_up_screen = False, None
         if not isinstance(screen, Green | OrderSettled):
+            if open_order_id(state):
+                self._set_change(0)  # If this order is cancelled, the previous guest's change must not come back.
             return b""
         order_id = self._record(screen)
         if (
@@ -104,12 +106,15 @@ class PaymentTracker:
         is_top_up = isinstance(result, Green) and leaves_top_up(result.intent)
         self._top_up_screen = self.operator if is_top_up else None
         self._paid_ids.append(order_id)
-        if self.operator == CONSOLE or len(self._change_minor) > _SCREENS_MAX:
-            self._change_minor.clear()
-        self._change_minor[self.operator] = change_minor
+        self._set_change(change_minor)
         if is_sale:
             self._last_seller = self.operator
         return order_id
+
+    def _set_change(self, change_minor: int) -> None:
+        if self.operator == CONSOLE or len(self._change_minor) > _SCREENS_MAX:
+            self._change_minor.clear()
+        self._change_minor[self.operator] = change_minor
 
     def outcome(self, order_id: bytes, state: TapState) -> Outcome:
         just_paid = b"" if state.last_sale is None else id_in_nonce(state.last_sale.nonce)

@@ -42,8 +42,10 @@ class App {
     this.state = EMPTY_STATE;
     this.about = { name: "", minute: 0, needs_sign_in: false, may: [], takes: [] };
     this.change = 0; // Of this screen's latest payment, until the next one begins.
-    this.isChangeOver = false;
-    this.wasDismissed = false; // True if staff have hidden the current state.
+    this.payment = { id: "", isOwn: false }; // The reader's latest open order, which a lost connection does not end.
+    this.asksAboutPayment = false; // True while the desk's questions follow from a payment button.
+    this.touchedAt = 0;
+    this.dismissed = load("dismissed", "sessionStorage"); // The number of the current state, if staff have hidden it.
     this.pricedBar = ""; // The menuKey() of the loaded prices.
     this.submenu = ""; // The open payment submenu: "cash", "another" or none.
     this.isAdding = false; // True while the order being entered is to join the open one by itself.
@@ -66,8 +68,7 @@ class App {
     this.closing = new Closing(this);
     this.quantity = new QuantityKeys(this);
     this.sell = sellKeys(this);
-    this.touchedAt = 0;
-    for (const input of ["pointerdown", "keydown"]) addEventListener(input, () => { this.touchedAt = performance.now(); });
+    for (const input of ["pointerdown", "keydown"]) addEventListener(input, () => this.onInput(), { capture: true });
     this.setLook({});
     reportPaints(this.wire);
     onButton(query(".card"), (button) => this.touchCard(button));
@@ -139,20 +140,24 @@ class App {
   // A command may have been lost with the connection, so the next state is not its reply.
   onOpen() {
     this.isSigningIn = false;
+    this.closing.onReconnected();
     this.orders.askAgain();
   }
 
   onState(state) {
     const isNew = this.state.number !== undefined && state.number !== this.state.number;
-    if (isNew) Object.assign(this, { submenu: "", wasDismissed: false });
+    if (isNew) Object.assign(this, { submenu: "", dismissed: null });
+    if (isNew && this.desk.side?.isForState) this.desk.close();
     // A tablet that is being paired has its key only now. Without /about, the reader is closed.
     if (this.state.number === undefined) this.poll().then(() => this.drawHome());
     else if (!state.behind !== !this.state.behind) this.poll();
     if (state.open_order !== this.takenOver) this.takenOver = "";
     this.state = state;
+    this.change = state.change ?? this.change;
     this.since = performance.now();
     setDecimals(state.decimals);
-    this.followGuest();
+    if (this.payment.id && this.payment.id !== state.open_order) this.onPaymentEnded();
+    this.payment = { id: state.open_order, isOwn: this.isOwn };
     this.orders.onState(state);
     this.amendAtStall();
     clearTimeout(this.cardTimer);
@@ -173,22 +178,17 @@ class App {
     if (state.light === "plain" && state.ms) this.poll(); // A sign-in or drawer command may have changed /about.
   }
 
-  // Drop what was meant for a guest whose turn is over.
-  followGuest() {
-    const { state, desk, order } = this;
-    if (state.paid_order || state.light === "green") this.isChangeOver = false;
-    else if (state.open_order && this.isOwn) this.isChangeOver = true;
-    this.change = this.isChangeOver ? 0 : state.change ?? this.change;
-    if (desk.side?.isOver?.()) desk.close();
-    // Staff may have chosen it too late for the order that was open. Unlike the other choices, it has no lit key.
-    if (this.openOrder && this.openOrder !== state.open_order && order.isGiveaway) this.dropChoices();
-    this.openOrder = this.isOwn ? state.open_order : "";
+  // Drop what was meant for the guest whose turn is over.
+  onPaymentEnded() {
+    if (this.asksAboutPayment || this.desk.side?.is === "voucher") this.desk.close(); // The answer would go to the next order.
+    this.asksAboutPayment = false;
+    // Staff may have chosen it too late for that order. Unlike the other choices, it has no lit key.
+    if (this.payment.isOwn && this.order.isGiveaway) this.dropChoices();
   }
 
-  // Close the desk's prompt once the open order has ended, or its answer would go to the next guest's.
-  tiePromptToOrder() {
-    const id = this.state.open_order;
-    if (id) this.desk.side.isOver = () => this.state.open_order !== id;
+  onInput() {
+    this.touchedAt = performance.now();
+    this.asksAboutPayment &&= this.desk.isOpen;
   }
 
   // The cashier goes on before /about has confirmed it. The reader checks every command anyway.
@@ -282,7 +282,7 @@ class App {
     if (!isEmpty) return;
     this.orders.draft = new Order(prices);
     this.quantity.set(1);
-    if (less) this.sell.list();
+    if (less) this.drawHome();
     else this.sell.bar();
   }
 
@@ -442,12 +442,13 @@ class App {
 
   // Hide a message or a receipt before its time.
   dismiss() {
-    this.wasDismissed = true;
+    this.dismissed = this.state.number;
+    save("dismissed", this.dismissed, "sessionStorage"); // A reload must not show the next guest this one's access code.
     this.drawCard();
   }
 
   get isDismissed() {
-    return this.state.ms > 0 && this.wasDismissed;
+    return this.state.ms > 0 && this.state.number === this.dismissed;
   }
 
   // True if the state has something for the guest's phone, which stays until staff touch Done.
@@ -468,7 +469,7 @@ class App {
     if (!isOrderLine && performance.now() - this.since < DEBOUNCE_MS) return;
     const { side } = this.desk;
     act();
-    if (this.desk.isOpen && this.desk.side !== side) this.tiePromptToOrder();
+    if (this.desk.isOpen && this.desk.side !== side) this.asksAboutPayment = !!this.state.open_order;
   }
 
   // -- Drawing --
@@ -507,7 +508,7 @@ class App {
     if (isNew && state.sheet) desk.sheet(state.sheet, offers[0]);
     else if (isNew && offers.length > 1 && !state.table.length && this.isOwn) {
       desk.menu(state.word, () => offers, { wide: true });
-      desk.side.isOver = () => this.state.number !== state.number; // The offers are for one wristband.
+      desk.side.isForState = true; // The offers are for one wristband.
     }
     this.sell.bar();
   }

@@ -24,7 +24,7 @@ WebSocket messages::
                       ask ID...                 a query for the outcome of these orders
 
 Stale commands are dropped because a repeated touch could charge a wristband that is still on the reader twice.
-`missed` lets the page keep the order.
+`missed` lets the page keep the order. The numbers begin at a random value, so that they do not recur after a restart.
 
 A state's `pin` asks for a PIN, or for the float (reader/screen/float_prompt.py).
 

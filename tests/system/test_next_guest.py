@@ -1,10 +1,14 @@
-"""A register's page keeps nothing from before a restart that hides a result, and nothing from one guest for the next."""
+"""A register's page hides no result after a restart, and keeps nothing from one guest for the next."""
 
 from contextlib import ExitStack
 
 import pytest
 
+from mesh.payments.entries.catalogue import Product
+from reader.display.panel_parts import Light, Panel
+from reader.screen.outcomes import Outcome
 from tests.support.browser.chromium import Chromium
+from tests.support.browser.scripted_page import still_page
 from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
@@ -48,10 +52,16 @@ class Bar:
 
 
 @pytest.fixture
-def bar(tmp_path, require_program):
+def browser(tmp_path, require_program):
+    with Chromium(require_program("chromium"), tmp_path / "profile") as started:
+        yield started
+
+
+@pytest.fixture
+def bar(tmp_path, browser):
     office = create_office(tmp_path / "event")
     publish_list(office, CATALOGUE, PRICES)
-    with ExitStack() as stack, Chromium(require_program("chromium"), tmp_path / "profile") as browser:
+    with ExitStack() as stack:
         yield Bar(Reader(enrol(office, "Bar", "reader", "till"), stack), browser)
 
 
@@ -63,11 +73,32 @@ def test_closing_a_receipt_hides_no_result_after_a_restart(bar):
     expire_panels()
     staff.choose("Receipt")
     staff.choose("Done")
+    staff.page.watch_errors()
+    staff.page.reload()
+    Fingers(staff.page).reads("Fries")
+    assert not staff.text(".receipt")
     bar.restart()
     for _ in range(3):  # One of these results is the reader's fourth state, as the receipt was.
         bar.order("Fries")
         staff.choose("4.00")
         staff.sees("green", Headline.PAID)
+
+
+def test_result_is_shown_that_precedes_the_reconnection(bar):
+    staff, reader = bar.staff, bar.reader
+    bar.order("Beer")
+    staff.choose("5.00")
+    staff.touch(Button.MORE, "Receipts", "1 Beer", "Show receipt")
+    staff.choose("Done")
+    staff.page.run("void ([Real, WebSocket] = [WebSocket, class { constructor() { window.attempt = this; } }])")
+    reader.program.kill()
+    staff.page.until("!!window.attempt")
+    bar.start()
+    for _ in range(2):  # The second result is the reader's fourth state, as the receipt was.
+        reader.request("sale 3.50")
+        reader.request("cash", "paid")
+    staff.page.run("WebSocket = Real, attempt.onclose({})")
+    staff.sees("green", Headline.PAID)
 
 
 def test_choices_end_with_an_order_that_is_emptied(bar):
@@ -112,3 +143,24 @@ def test_keypad_and_change_end_with_their_order(bar):
     staff.choose(Button.CANCEL)
     staff.reads("Not paid: 4.00")
     assert "15.00" not in staff.text(".faces")
+
+
+def test_discount_of_a_rejected_order_stays_with_it(browser):
+    with still_page(browser, [Product(1, "Beer", "", 500, 1900), Product(2, "Fries", "", 400, 1900)]) as still:
+        staff = Fingers(still.page)
+        staff.touch(Button.MORE, "Discount", "On the house")
+        assert staff.text(".note") == "On the house"
+        staff.touch("Beer", Button.PAY, "Fries")  # The next guest orders before the reader has answered.
+        still.answers(Outcome.UNPAID)
+        staff.touch(Button.MORE, "Unpaid orders")
+        staff.reads("4.00 · 1 Fries")
+        assert "Fries" not in staff.text(".order")
+
+
+def test_offers_for_a_wristband_end_with_its_panel(browser):
+    offers = (("Sync balance", "correct"), ("Access code", "code"))
+    with still_page(browser) as still:
+        still.says(Panel(Light.PLAIN, "BALANCE", "EUR 5.00", offers=offers), 60)
+        Fingers(still.page).reads("Sync balance")
+        still.says(Panel(Light.PLAIN, "BALANCE", "EUR 7.00"), 60)
+        assert "Sync balance" not in still.page.run("document.body.innerText")
