@@ -61,13 +61,20 @@ def _previous_order(state: TapState) -> PreviousOrder:
     """Describe the order that a new command displaces (rule 9)."""
     match state.phase:
         case Armed(basket=basket):
-            return PreviousOrder(basket, _torn_tap_of(state, basket))
+            return PreviousOrder(_whole_order(basket), _torn_tap_of(state, basket))
         case Unfinished(intent=intent):
             return PreviousOrder(None, intent)
         case ConfirmingServed(intent=intent, armed=armed):
             return PreviousOrder(armed, intent)
         case _:
             return events.NO_PREVIOUS_ORDER
+
+
+def _whole_order(basket: Basket) -> Basket:
+    """Widen the first part of a split payment or refund to its order, for a notice that the order has ended."""
+    if basket.order is None or basket.order.payments:
+        return basket
+    return replace(basket, amount_minor=abs(basket.order.total_minor))
 
 
 def _torn_tap_of(state: TapState, basket: Basket) -> Intent | None:
@@ -117,7 +124,7 @@ def _end_order(state: TapState, notice: TapNotice) -> Transition:
     if basket.served:
         notice = TapNotice.QUEUE_ENDED
     previous = PreviousOrder(unfinished=_torn_tap_of(state, basket))
-    return replace(state, phase=Idle()), (Show(order_notice(notice, basket, previous)),)
+    return replace(state, phase=Idle()), (Show(order_notice(notice, _whole_order(basket), previous)),)
 
 
 def _cancel(state: TapState, cancel: events.Cancel, context: TapContext) -> Transition:
@@ -127,7 +134,7 @@ def _cancel(state: TapState, cancel: events.Cancel, context: TapContext) -> Tran
         case Armed() | Idle() if state.partial is not None:
             return cancellation.cancel_partial_order(state, context)
         case Idle(unpaid=Basket() as basket):
-            return notify(replace(state, phase=Idle()), TapNotice.CANCELLED, basket)
+            return notify(replace(state, phase=Idle()), TapNotice.CANCELLED, _whole_order(basket))
         case Armed():
             return _end_order(state, TapNotice.CANCELLED)
         case Unfinished(intent=intent) if intent.operation in CREDITS:

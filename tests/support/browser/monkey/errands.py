@@ -81,6 +81,7 @@ _SELLING = (
         "Cash",
     ),
     ("Beer", "Pay", Tap("other", RECORD_BYTES), "Cancel", "Resume", Tap("other")),
+    ("Beer", "Pay", "Split", Type("5"), "OK", "Cancel"),
     ("More", "Discount", "Spilled", PAUSE, "Fries", "Pay", "Cash", "Other", Tap("other")),
     ("2×", "Cider", "Eat in", "Pay", "Cash", "Other", Type("5"), "OK", RESTART, "Cancel all"),
 )

@@ -213,3 +213,11 @@ def test_payment_after_a_cancelled_write_says_that_the_chip_shows_too_little(wor
         [green] = greens(bar.hold(chip))
         assert (green.balance_minor, balance(bar, chip)) == (1500 - shortfall_minor, 1500)
         assert ("shows EUR 5.00 too little" in shown(green).staff) == bool(shortfall_minor)
+
+
+@pytest.mark.parametrize("ending", [events.Cancel(), events.OrderTimedOut()])
+def test_order_that_ends_before_its_first_share_is_named_whole(bar, ending):
+    ring(bar, BEER, FRIES)
+    bar.happens(Pay(WRISTBAND, 100))
+    (notice,) = bar.happens(ending)
+    assert notice.amount_minor == 800
