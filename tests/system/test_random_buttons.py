@@ -10,7 +10,7 @@ from contextlib import ExitStack
 import pytest
 
 from tests.support.browser.chromium import Chromium
-from tests.support.browser.monkey.errands import ERRANDS, LAST_GUEST, OPEN_DRAWER
+from tests.support.browser.monkey.errands import ERRANDS, LAST_GUEST, OPEN_DRAWER, PAUSE
 from tests.support.browser.monkey.rig import SOUND_ALLOWED, Post, Rig
 from tests.support.browser.monkey.staff import Staff
 from tests.support.processes.panel_clock import hold_panels
@@ -57,7 +57,9 @@ def test_random_buttons(start_shift, seed):
         for _ in range(rng.randrange(8)):
             staff.act_at_random(rng)
         staff.return_to_selling()
-    complete(staff, LAST_GUEST[post])
+    if staff.view.draft and staff.follow("Pay|Refund"):  # The last guest's order must start empty.
+        staff.return_to_selling()
+    complete(staff, (PAUSE, *LAST_GUEST[post]))
     assert staff.view.light == "green"
 
 
