@@ -28,6 +28,7 @@ from reader.orders.operations import (
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.payments.top_ups import RETURN_CASH, is_paid_in_cash
 from reader.tap import events
+from reader.tap.cancellation import is_started_refund
 from reader.tap.events import Amber, Balance, CommandRejected, Green, PreviousOrder, Red, Screen, TapNotice
 from reader.wristbands.authorisation import DeclineReason
 
@@ -165,6 +166,9 @@ def _tap_notice_text(screen: Amber, currency: Currency, abilities: Abilities) ->
     text: str = TAP_NOTICES[notice].staff.format(order=order)
     if notice is TapNotice.CONFIRM_CREDIT:
         return sentences(screen.note, text)
+    if notice is TapNotice.NOT_WITHOUT_WRISTBAND and is_started_refund(screen.order):  # No other guest can be served.
+        text = _("Tap the wristband again before you return any more money: it may already have the {order}.")
+        return text.format(order=order)
     variant = operation_variant(
         notice, screen.operation, order, is_refund=screen.is_refund, is_void=screen.info is TOP_UP_VOID
     )

@@ -8,6 +8,7 @@ from mesh.messages import Message, _, join, sentences, with_console_text
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import LineKind
 from mesh.payments.formats.currency import Currency
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.system.output import Json
 from reader.display import prompts
 from reader.display.notices import notice_style
@@ -49,9 +50,13 @@ def _payment_text(payment: OrderPayment, currency: Currency) -> str:
 
 def sync_text(order: CheckoutOrder | None, currency: Currency) -> str:
     """Say what a refund has credited only to an account. Empty if there is nothing."""
-    credited = [] if order is None else [payment for payment in order.payments if payment.is_only_in_account]
-    text = _("The wristband lacks {amount} until a till uses Sync balance.")
-    return text.format(amount=payments_total_text(credited, currency)) if credited else ""
+    if order is None or not (credited := [payment for payment in order.payments if payment.is_only_in_account]):
+        return ""
+    amount = payments_total_text(credited, currency)
+    if len({part.card for part in (*order.payments, *order.refunds_due) if part.card}) == 1:
+        return _("The wristband lacks {amount} until a till uses Sync balance.").format(amount=amount)
+    numbers = ", ".join(dict.fromkeys(wristband_number(payment.card) for payment in credited))
+    return _("Sync balance is needed for {numbers}: {amount}.").format(numbers=numbers, amount=amount)
 
 
 def payments_total_text(payments: Iterable[OrderPayment], currency: Currency) -> str:

@@ -78,7 +78,8 @@ def refuse_second_refund(command: Command, state: TapState, cards: WristbandsVie
                     account, (tap for tap in account.counted if tap.written in body.purchase.taps)
                 )
                 text = _(
-                    "a manager has already refunded {amount} of this sale, which leaves {left}. Nothing was changed"
+                    "a manager has already refunded {amount} of this sale, which leaves {left} for its wristband. "
+                    "Nothing was changed"
                 )
                 raise RegisterError(text.format(amount=currency.format(amount_minor), left=currency.format(left_minor)))
 

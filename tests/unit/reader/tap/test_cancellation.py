@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from mesh.core.kinds import Operation, Role
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.display.panel_parts import Choice, Light
 from reader.display.panels import steady_panel
 from reader.orders.intent import next_basket
@@ -137,7 +138,7 @@ def test_abandoning_aborts_a_torn_part_so_that_it_is_not_paid_twice(world, bar):
         chip = world.chip(2000)
         start_refund(bar, chip, CASH)
         bar.hold(chip, away_after_write=True)
-        bar.cancel()
+        assert "before you return any more money" in (text := told(bar.cancel())) and "other guests" not in text
         if is_armed:
             bar.happens(Pay(WRISTBAND))
         sales = len(bar.sales)
@@ -176,9 +177,10 @@ def test_last_tap_of_a_refund_names_an_earlier_part_that_only_an_account_got(wor
     pay(bar, CASH)
     bar.void_last()
     pay(bar, CASH)
+    absent = wristband_number(bar.machine.last_sale.payments[1].card)
     bar.happens(ABANDON)
     [result] = greens(bar.hold(present))
-    assert shown(result).light is Light.AMBER and "lacks EUR 4.00" in shown(result).staff
+    assert shown(result).light is Light.AMBER and f"is needed for {absent}: EUR 4.00." in shown(result).staff
 
 
 @scenario
