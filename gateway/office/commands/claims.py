@@ -96,7 +96,7 @@ def choose(name: str, venue: Path, page: str | None, *, no_page: bool) -> None:
     applies to the replacement.
     """
     with open_with_views(venue, page, use_page=not no_page) as (claims, views):
-        echo_lines(reports.chosen_lines(views, *claims.choose(views, name)))
+        echo_lines(reports.chosen_lines(views, claims.choose(views, name)))
 
 
 @click.command()

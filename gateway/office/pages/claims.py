@@ -14,7 +14,7 @@ from mesh.errors import LocalError
 from mesh.limits import CLAIM_LIST_BYTES_MAX, CODE_LIST_BYTES_MAX
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.claim_import import BadClaimList
-from mesh.office.payouts.claims import Imported, fetch_claims, list_contacts, open_claims, open_with_views
+from mesh.office.payouts.claims import Choice, Imported, fetch_claims, list_contacts, open_claims, open_with_views
 from mesh.office.payouts.erasure import Erasure, ErasureRequest, erase_claims
 from mesh.office.payouts.holds import awaits_owner
 from mesh.office.payouts.late_claims import find_late_claims
@@ -120,18 +120,19 @@ def decide(form: Submission) -> Done:
     name = form.text(action)
     button, title = _DECISIONS[action]
 
-    def review(claim: Claim) -> None:
+    def review(claim: Claim, *effects: str) -> None:
         payee = "a donation" if claim.payee is None else f"{claim.payee.name}, {format_iban(claim.payee.account)}"
-        lines = [f"Wristband {wristband_number(claim.wristband)}: {payee}."]
-        if action == "choose":
-            lines += ["The wristband's other claims will be rejected.", *reports.replacement_lines(views, claim)]
+        lines = [f"Wristband {wristband_number(claim.wristband)}: {payee}.", *effects]
         form.confirm("text_preview.html", button=button, title=title, lines=lines)
+
+    def review_choice(choice: Choice) -> None:
+        review(choice.chosen, "The wristband's other claims will be rejected.", *reports.choice_effects(views, choice))
 
     with open_with_views(form.venue, use_page=not form.flag("no_page")) as (claims, views):
         if action == "retry":
             return Done(reports.retried_text(claims.retry(views, name, review)), to="/payouts")
         if action == "choose":
-            return Done(*reports.chosen_lines(views, *claims.choose(views, name, review)), to="/payouts")
+            return Done(*reports.chosen_lines(views, claims.choose(views, name, review_choice)), to="/payouts")
         return Done(f"Rejected {reports.claim_text(claims.reject(views, name, review))}.", to="/payouts")
 
 

@@ -74,7 +74,7 @@ def payouts(visit: Visit) -> Page:
     try:
         with open_claims(visit.venue) as opened:
             claims, payers = opened.store.unrejected_ids(), opened.store.payers()
-            if 0 < len(left := claims_in_no_run(claims, runs)) < len(claims):
+            if runs and (left := claims_in_no_run(claims, runs)):
                 opened.store.load_of((), visit.office.claim_index)  # This completes the index.
                 warnings += reports.late_lines(_find_late(visit, opened.store, left))
                 if len(left) < _CLAIMS_ASSESSED_MAX:

@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from gateway.office.text.payouts import STATE_LABELS, Document, describe_hold, local_time, wristband_fields
+from gateway.office.text.payouts import STATE_LABELS, Document, describe_hold, late_lines, local_time, wristband_fields
 from mesh.core.text import format_count
 from mesh.office.payouts.claim import Claim
-from mesh.office.payouts.claims import Fetched, Imported
+from mesh.office.payouts.claims import Choice, Fetched, Imported
 from mesh.office.payouts.contacts import Contact
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.payee import Payee, format_iban, mask_account
@@ -47,6 +47,7 @@ def import_lines(imported: Imported, *, dry_run: bool) -> Iterator[str]:
     if paid := imported.already_paid:
         numbers = ", ".join(map(wristband_number, paid[:_ROWS_SHOWN_MAX])) + ", ..." * (len(paid) > _ROWS_SHOWN_MAX)
         yield Caution(f"WARNING: already paid out for another claim, and not paid again: {numbers}.")
+    yield from late_lines(imported.late)
 
 
 def import_table(imported: Imported) -> list[Sequence[str]]:
@@ -89,16 +90,17 @@ def retried_text(claim: Claim) -> str:
     return f"Renewed {claim_text(claim)}. To pay it, sign a new run."
 
 
-def replacement_lines(views: DeviceViews, claim: Claim) -> Iterator[str]:
-    for replacement in current_replacements(views.cards, claim.wristband):
+def choice_effects(views: DeviceViews, choice: Choice) -> Iterator[str]:
+    yield from late_lines(choice.late)
+    for replacement in current_replacements(views.cards, choice.chosen.wristband):
         yield f"The choice also claims the balance of its replacement, wristband {wristband_number(replacement)}."
 
 
-def chosen_lines(views: DeviceViews, chosen: Claim, rejected: Sequence[Claim]) -> Iterator[str]:
-    yield f"Chose {claim_text(chosen)}."
-    yield from replacement_lines(views, chosen)
-    if rejected:
-        yield f"Rejected: {', '.join(short_id(claim.id) for claim in rejected)}."
+def chosen_lines(views: DeviceViews, choice: Choice) -> Iterator[str]:
+    yield f"Chose {claim_text(choice.chosen)}."
+    yield from choice_effects(views, choice)
+    if choice.rejected:
+        yield f"Rejected: {', '.join(short_id(claim.id) for claim in choice.rejected)}."
 
 
 def claim_text(claim: Claim) -> str:

@@ -70,6 +70,15 @@ class Imported:
     """The list's new claims."""
     updated: int = 0
     """The known claims that get an email address, a BIC or other separators."""
+    late: Sequence[LateClaim] = ()
+    """Of the new claims."""
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    chosen: Claim
+    rejected: Sequence[Claim]
+    late: Sequence[LateClaim]
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,10 +167,13 @@ class Claims:
         merged = (self._merge(views, known[claim.id], claim) for claim in listed if claim.id in known)
         updated = [claim for claim in merged if claim != known[claim.id]]
         paid = dict.fromkeys(claim.wristband for claim in new if _was_paid_for_another(views, claim))
-        if not review(preview := Imported(len(new), len(listed) - len(new), Counter(), list(paid), new, len(updated))):
+        stored += map(StoredClaim, new)
+        late = [one for one in find_late_claims(stored, views.cards) if one.claim.id not in known]
+        preview = Imported(len(new), len(listed) - len(new), Counter(), list(paid), new, len(updated), late)
+        if not review(preview):
             return preview
         self.add([*new, *updated])
-        groups = by_wristband([*stored, *map(StoredClaim, new)])
+        groups = by_wristband(stored)
         statuses = (classify_claims(groups[one.wristband], payouts.of(one.wristband))[one.id] for one in listed)
         return replace(preview, statuses=Counter(statuses))
 
@@ -173,8 +185,8 @@ class Claims:
         return replace(stored, payee=listed.payee if takes_payee else stored.payee, email=listed.email or stored.email)
 
     @page_errors("The choice is recorded at the office")
-    def choose(self, views: DeviceViews, name: str, review: _Review = lambda _: None) -> tuple[Claim, list[Claim]]:
-        """Choose a claim, and reject the wristband's other claims. Return the chosen and rejected ones.
+    def choose(self, views: DeviceViews, name: str, review: Callable[[Choice], None] = lambda _: None) -> Choice:
+        """Choose a claim, and reject the wristband's other claims.
 
         A claim with a replaced number is copied to the replacement, which has the money.
         """
@@ -186,13 +198,14 @@ class Claims:
         if status is not ClaimStatus.ACTIVE:
             cause = "its transfer was returned" if status is ClaimStatus.RETURNED else "the guest has corrected it"
             raise PayoutRefused(f"claim {short_id(chosen.id)} cannot be paid, because {cause}. Nothing was changed")
-        review(chosen)
-        rejected = [one for one in group if one.claim.original != chosen.original]
+        rejected = [replace(one, decision=Decision.REJECTED) for one in group if one.claim.original != chosen.original]
+        late = list(find_late_claims([*versions, *rejected], views.cards))
+        review(choice := Choice(chosen, [one.claim for one in rejected], late))
         self.store.decide([*((one.claim.id, Decision.REJECTED) for one in rejected), (chosen.id, Decision.CHOSEN)])
         for replacement in current_replacements(views.cards, chosen.wristband):
             self._copy(views, chosen, replacement)
         self._withdraw_from_page(views, rejected)
-        return chosen, [one.claim for one in rejected]
+        return choice
 
     def retry(self, views: DeviceViews, name: str, review: _Review = lambda _: None) -> Claim:
         """Let the next run pay a returned transfer to the same account."""
