@@ -132,7 +132,7 @@ class ClaimStore:
         return [_decode_claim(row) for row in rows]
 
     def from_office(self, wristband: bytes) -> list[OfficeClaim]:
-        """Return the wristband's claims that the office has entered or decided."""
+        """Return the wristband's claims that the office has entered, decided or compared."""
         query = "SELECT key, value FROM list_row WHERE name = ? AND key > ? AND key <= ?"
         rows = self._query(query, HOLDS, wristband, wristband + b"\xff" * CLAIM_ID_BYTES)
         return [decode_office_claim(key.removeprefix(wristband), value) for key, value in rows]

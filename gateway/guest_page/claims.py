@@ -6,6 +6,7 @@ one browser remove or block another's claim unnoticed: the office learns of the 
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import combinations
 
 from gateway.guest_page.claim_store import StoredClaim
 from gateway.guest_page.statement import Statement
@@ -32,7 +33,9 @@ class WristbandClaims:
     def known(self) -> list[StoredClaim]:
         """The page's claims and the office's, oldest first. Those that only the office has belong to no browser."""
         claims = {claim.id: claim for claim in self.stored}
-        for claim_id, original, time_ms, ending, _ in self.from_office:
+        for claim_id, original, time_ms, ending, *_ in self.from_office:
+            if ending is None:
+                continue
             wristband = self.statement.wristband
             listed = StoredClaim(claim_id, wristband, time_ms, original, not ending, False, b"", b"", ending)
             claims.setdefault(claim_id, listed)
@@ -43,6 +46,13 @@ class WristbandClaims:
 
     def decision(self, claim_id: bytes) -> Decision | None:
         return next((claim.decision for claim in self.from_office if claim.id == claim_id), None)
+
+    def have_same_account(self, one: StoredClaim, other: StoredClaim) -> bool:
+        """The office compares whole numbers. Until it has seen both claims, the page has only their endings."""
+        accounts = {claim.id: claim.account_id for claim in self.from_office}
+        if one.id in accounts and other.id in accounts:
+            return accounts[one.id] == accounts[other.id]
+        return _apparent_account(one) == _apparent_account(other)
 
     @property
     def returned(self) -> list[SignedPayout]:
@@ -74,25 +84,33 @@ class WristbandClaims:
 
     @property
     def own(self) -> StoredClaim | None:
-        return next((claim for claim in self.open if claim.browser == self.browser), None)
+        """This browser's newest claim in force. It has two if a return was corrected after it had claimed again."""
+        return next((claim for claim in reversed(self.open) if claim.browser == self.browser), None)
 
     @property
-    def rejected(self) -> StoredClaim | None:
-        """The newest rejected claim, unless its account is paid anyway, or this browser has a claim in force."""
+    def rejected(self) -> list[StoredClaim]:
+        """The rejected claims whose accounts are not paid anyway. Empty if this browser has a claim in force."""
+        if self.own is not None:
+            return []
         sent = (self.find(payout.body.claim) for payout in self.standing if payout.was_released)
-        accepted = {destination(claim) for claim in (*self.open, *filter(None, sent))}
-        rejected = [
+        accepted = [*self.open, *filter(None, sent)]
+        return [
             claim
             for claim in self._latest_versions
-            if self.decision(claim.id) is Decision.REJECTED and destination(claim) not in accepted
+            if self.decision(claim.id) is Decision.REJECTED
+            if not any(self.have_same_account(claim, other) for other in accepted)
         ]
-        return rejected[-1] if rejected and self.own is None else None
+
+    def resembles_rejected(self, claim: StoredClaim) -> bool:
+        """Return True if the sender of a rejected claim would take this claim's ending for their own account's."""
+        others = (one for one in self.rejected if not self.have_same_account(one, claim))
+        return any(one.account_ending == claim.account_ending for one in others)
 
     @property
     def are_competing(self) -> bool:
         claims = self.open
         has_unseen_competitor = any(claim.is_contested and self.decision(claim.id) is None for claim in claims)
-        return has_unseen_competitor or len(set(map(destination, claims))) > 1
+        return has_unseen_competitor or not all(self.have_same_account(*pair) for pair in combinations(claims, 2))
 
     def is_stopped(self, payout: SignedPayout) -> bool:
         """Return True if the export will leave this payout out, because the claims have changed since it was signed."""
@@ -139,6 +157,5 @@ class WristbandClaims:
         return Claim(claim_id, wristband, time_ms, payee, contested=True), newest
 
 
-def destination(claim: StoredClaim) -> str | bytes | None:
-    """Tell accounts apart as far as the page can. The office compares whole numbers, and reports any difference."""
+def _apparent_account(claim: StoredClaim) -> str | bytes | None:
     return None if claim.is_donation else claim.account_ending or claim.id

@@ -10,6 +10,9 @@ if (fragment) {
 } else if (form && location.hash && !document.querySelector("[role=alert]")) {
   form.elements.number.value = location.hash.slice(1);
   form.submit();
+} else if (form) {
+  // Going back to a refused code would otherwise repeat its POST, for which the browser shows an error page.
+  history.replaceState(null, "", location.href);
 }
 
 // Another QR code may be opened in this tab, which changes only the fragment. `replaceState` forgets a POST.

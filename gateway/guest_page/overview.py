@@ -9,7 +9,7 @@ from typing import Final, Literal, NamedTuple
 
 from babel.dates import format_date
 
-from gateway.guest_page.claims import WristbandClaims, destination
+from gateway.guest_page.claims import WristbandClaims
 from gateway.guest_page.holds import advise_on, find_holds, will_be_paid
 from gateway.guest_page.ledger_reader import LedgerState
 from gateway.guest_page.statement import Statement
@@ -131,7 +131,7 @@ class Wording:
         yield from self._unused_notices(claims)
         if rejected := claims.rejected:
             text = _("The organiser has rejected the claim of {time}. If it was yours, contact the organiser.")
-            text = text.format(time=self._time(rejected.time_ms))
+            text = text.format(time=self._time(rejected[-1].time_ms))
             yield Notice("red", _("Claim rejected"), sentences(text, self.contact))
         if not claims.statement.may_be_owed:
             return
@@ -157,7 +157,7 @@ class Wording:
                 "but can be used only if the money has not gone to the bank yet. Contact the organiser now."
             ).format(amount=self.currency.format(payout.body.amount_minor))
             yield Notice("red", _("Your latest claim was not used"), sentences(text, self.contact))
-        elif destination(paid) != destination(own):
+        elif not claims.have_same_account(paid, own):
             text = _(
                 "Another claim was paid, or your change came too late. Contact the organiser if the money does not "
                 "reach you."
@@ -223,5 +223,7 @@ def _is_donation(payout: SignedPayout) -> bool:
 
 
 def _name_account(claims: WristbandClaims, claim_id: bytes) -> str:
-    ending = claims.visible_ending(claim_id)
+    ending, claim = claims.visible_ending(claim_id), claims.find(claim_id)
+    if ending and claim and claims.resembles_rejected(claim):
+        return _("The rejected claim was for a different account.")
     return ending and _("The account number ends in {digits}.").format(digits=ending)

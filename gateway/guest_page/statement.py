@@ -1,11 +1,12 @@
 """A wristband's balance and history as a guest sees them, read from the ledger."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from mesh.core.certificate import VenueRoot
+from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.payments.views.night.provisional import find_finality
 from mesh.payments.views.tickets.duplicates import held_duplicates
@@ -14,7 +15,7 @@ from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.case_status import find_resolution
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.movements import NEARBY_ENTRIES, Movement, account_history
-from mesh.payments.views.wristbands.payouts import SignedPayout
+from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.terms import Term, Terms, balance_terms, deducted_minor
@@ -86,7 +87,7 @@ class GuestLedger(VenueLedger):
             wristband=wristband,
             terms=balance_terms(statement),
             movements=tuple(movement for movement in movements if movement.delta_minor),
-            payouts=account.payouts,
+            payouts=tuple(map(self._dated_at_export, account.payouts)),
             has_gaps=statement.has_gaps,
             is_blocked=self._is_blocked(wristband, account),
             is_replaced=bool(outgoing_reissues(account)),
@@ -94,6 +95,14 @@ class GuestLedger(VenueLedger):
             unconfirmed_minor=statement.unconfirmed_minor,
             has_cancelled_credit=self._has_cancelled_credit(wristband),
         )
+
+    def _dated_at_export(self, payout: SignedPayout) -> SignedPayout:
+        """Correcting a return sends no money, so its time is not that of the transfer."""
+        if not payout.correction or payout.state is not PayoutState.RELEASED:
+            return payout
+        release = self.payouts.releases(payout.body.run)[0]
+        entries = self._rows.entries(release.log, release.seq, release.seq)
+        return replace(payout, changed_ms=min(decode_entry(data).time_ms for _, data in entries))
 
     def _has_cancelled_credit(self, wristband: bytes) -> bool:
         """Read only the loads just before this guest's top-ups. The office reports duplicates on other wristbands."""

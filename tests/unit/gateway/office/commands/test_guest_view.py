@@ -1,6 +1,7 @@
 """The guest page beside the real office: each shows what the other has decided or received."""
 
 import math
+import re
 from unittest.mock import Mock
 
 import pytest
@@ -15,6 +16,8 @@ from tests.support.wording import ClaimStatus
 
 pytestmark = pytest.mark.full
 LATE = "other bank details arrived for"
+SIMILAR_IBAN = "DE92500105175407323000"
+"""Ends like `IBAN`."""
 
 
 @pytest.fixture
@@ -153,6 +156,78 @@ def test_office_is_warned_of_a_correction_after_the_export(desk_with_page, guest
         assert "Claim rejected" in read(desk, guest) and "ends in 2606" in guest.page.text
         assert desk.event.claims()[0].payee.account == OTHER_IBAN, "a restored office needs the claim that was paid"
     assert LATE not in desk.run("fetch")
+
+
+@pytest.mark.parametrize("is_exported", [False, True])
+def test_adding_and_choosing_a_late_claim_name_the_payout(desk_with_page, guest, is_exported):
+    desk = desk_with_page
+    guest.claim(OTHER_IBAN)
+    sign(desk)
+    if is_exported:
+        desk.export()
+    with running_office(desk.venue) as browser:
+        added = browser.submit(browser.get("/payouts"), "/payouts/claim", number=desk.number, holder="Ann", iban=IBAN)
+        assert LATE in added.text and LATE in browser.confirm(added).text
+        claims = browser.submit(browser.get("/payouts"), "/payouts/claims")
+        chosen = browser.submit(claims, "/payouts/decide", choose=(claim := desk.claims()["3000"]["claim"]))
+        assert LATE in chosen.text
+        browser.confirm(chosen)
+        assert LATE in browser.get("/payouts").text
+    assert LATE in desk.run("choose", claim)
+    assert LATE not in desk.run("choose", desk.claims()["2606"]["claim"])
+
+
+@pytest.mark.parametrize("decision", ["choose", "reject"])
+def test_accounts_with_the_same_ending_are_told_apart(desk_with_page, guest, decision):
+    desk, other = desk_with_page, Guest(desk_with_page.event)
+    guest.claim(IBAN)
+    other.claim(SIMILAR_IBAN)
+    desk.run("fetch")
+    assert "several claims" in read(desk, guest)
+    first, second = desk.event.claims()
+    desk.run(decision, (second if decision == "choose" else first).id.hex())
+    for step in (lambda: None, lambda: sign(desk), desk.export):
+        step()
+        assert "Claim rejected" in read(desk, guest) and "ends in 3000" not in guest.page.text
+        assert "rejected" not in read(desk, other) and "ends in 3000" in other.page.text
+    assert "was for a different account" in guest.page.text
+
+
+def test_rejected_duplicate_for_the_same_account_alarms_nobody(desk_with_page, guest):
+    desk = desk_with_page
+    guest.claim(IBAN)
+    Guest(desk.event).claim(IBAN)
+    desk.run("fetch")
+    assert "several claims" not in read(desk, guest)
+    desk.run("choose", desk.event.claims()[1].id.hex())
+    sign(desk)
+    desk.export()
+    assert "rejected" not in read(desk, guest) and "ends in 3000" in guest.page.text
+
+
+def test_corrected_return_keeps_its_date_and_leaves_the_new_claim_unused(desk_with_page, guest, monkeypatch):
+    desk = desk_with_page
+    monkeypatch.setattr("gateway.guest_page.overview.Wording._time", lambda _, time_ms, **options: f"{time_ms} ms")
+    guest.claim(OTHER_IBAN)
+    _, payment = sign(desk)
+    desk.export()
+    sent = re.search(r"released to the bank on \d+ ms", read(desk, guest))[0]
+    desk.run("returned", payment)
+    publish(desk)
+    guest.claim(IBAN)
+    desk.run("paid", payment)
+    assert "Your latest claim was not used" in read(desk, guest) and "ends in 2606" in guest.page.text
+    assert sent in guest.page.text
+
+
+def test_back_leads_from_the_balance_to_the_form_after_a_wrong_code(desk_with_page, phone):
+    credentials = desk_with_page.event.credentials()
+    phone.click("#sign-in button", number=credentials["number"], code="00000-00000")
+    phone.sees_element("[role=alert]")
+    phone.click("#sign-in button", code=credentials["code"])
+    phone.sees_element("#claim")
+    phone.do("history.back()")
+    phone.sees_element("#sign-in")
 
 
 def test_claim_that_the_office_replaces_shows_as_competing_and_then_as_rejected(desk_with_page, guest):
