@@ -92,6 +92,8 @@ function refuseSeveralNumbers(event) {
 export function protectInput() {
   guardLongForms();
   addEventListener("paste", refuseSeveralNumbers);
+  // A browser cannot point to a folded field, such as a PIN that must be typed again.
+  addEventListener("invalid", ({ target }) => target.closest("details")?.setAttribute("open", ""), { capture: true });
   if (element("go-back")?.dataset.form) rememberDraft(element("go-back"));
   if (element("sync") && !element("working")) {
     recallDrafts(IS_FROM_HISTORY);

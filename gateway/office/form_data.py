@@ -36,8 +36,9 @@ class FormData:
         return self.fields.get(name, [""])[0].strip()
 
     def without_secrets(self) -> FormData:
-        """Return what a page may show again."""
-        return FormData({name: values for name, values in self.fields.items() if name not in _SECRET_FIELDS}, {})
+        """Return what a page may show again. The field `_retype` names the secrets that had been typed."""
+        shown = {name: values for name, values in self.fields.items() if name not in _SECRET_FIELDS}
+        return FormData(shown | {"_retype": [name for name in _SECRET_FIELDS if self.text(name)]}, {})
 
     def without_files(self) -> FormData:
         """Release the files, and return the fields."""

@@ -19,8 +19,8 @@ const tickedRows = new Set();
 let lastMove = null;
 
 export const inputsOf = (row) => [...row.querySelectorAll("input")];
-const cell = (row, column) => row.querySelector(`[data-column="${column}"]`);
-const textOf = (input) => (input.type === "checkbox" && !input.checked ? "" : input.value);
+export const cell = (row, column) => row.querySelector(`[data-column="${column}"]`);
+export const textOf = (input) => (input.type === "checkbox" && !input.checked ? "" : input.value);
 const nameOf = (row) => cell(row, "product").value.trim();
 export const isRemoved = (row) => row.classList.contains("removed");
 export const searchKey = (text) => text.normalize("NFD").replace(/\p{M}/gu, "").toLowerCase().trim();

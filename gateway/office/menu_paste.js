@@ -5,12 +5,14 @@ import {
   appendRow,
   blankRow,
   body,
+  cell,
   form,
   highlightChange,
   inputsOf,
   isRemoved,
   markEdited,
   searchKey,
+  textOf,
 } from "./menu.js";
 
 /** A copied cell and its separator. Spreadsheets quote a cell that has a separator or a quote in it. */
@@ -20,6 +22,11 @@ const TICKED = /^(y|yes|x|1|true|ja|oui|returnable)$/i;
 const UNTICKED = /^(|n|no|-|0|false|nein|non)$/i;
 
 const table = body.parentElement;
+const [PRODUCT, BARS] = ["product", "bars"].map((column) => inputsOf(blankRow).indexOf(cell(blankRow, column)));
+
+const listedRows = () => [...body.rows].slice(0, -1);
+const matchKey = (text = "") => text.normalize().replace(/\s+/g, " ").trim().toLowerCase();
+const keyOf = (row, column) => matchKey(cell(row, column).value);
 
 class PasteRefused extends Error {}
 
@@ -60,32 +67,60 @@ function checkPastedCell(text, input) {
   }
 }
 
-/** Return the visible rows from `first` on, once it is certain that the table can take so many. */
-function rowsToFill(first, count) {
-  const listed = [...body.rows].slice(0, -1);
-  const rows = listed.filter((row) => row.sectionRowIndex >= first.sectionRowIndex && !row.hidden).slice(0, count);
-  if (rows.some(isRemoved)) throw new PasteRefused("The cells would cover a removed row. Restore it first.");
-  const total = listed.filter((row) => !isRemoved(row)).length + count - rows.length;
+/** Return the row of each line's product, if it is listed. Only their bars tell apart products of the same name. */
+function findProductRows(lines, positions) {
+  const names = lines.map((line) => matchKey(line[positions.indexOf(PRODUCT)]));
+  const unmatched = new Set(listedRows().filter((row) => keyOf(row, "product")));
+  const listed = Map.groupBy(unmatched, (row) => keyOf(row, "product"));
+  return names.map((name, number) => {
+    let rows = listed.get(name) ?? [];
+    const isShared = rows.length > 1 || names.indexOf(name) !== names.lastIndexOf(name);
+    if (isShared && positions.includes(BARS)) {
+      rows = rows.filter((row) => keyOf(row, "bars") === matchKey(lines[number][positions.indexOf(BARS)]));
+    } else if (rows.length > 1) {
+      throw new PasteRefused(`"${cell(rows[0], "product").value}" has several rows. Copy "Sold at" too.`);
+    }
+    return rows.find((row) => unmatched.delete(row));
+  });
+}
+
+/** Add a row for each gap in `rows`, once it is certain that the table can take so many. */
+function completeRows(rows) {
+  if (rows.filter(Boolean).some(isRemoved)) {
+    throw new PasteRefused("The cells would cover a removed row. Restore it first.");
+  }
+  const total = listedRows().filter((row) => !isRemoved(row)).length + rows.filter((row) => !row).length;
   if (total > Number(table.dataset.rowsMax)) {
     throw new PasteRefused(`The list would have ${total} rows, but the limit is ${table.dataset.rowsMax}.`);
   }
-  while (rows.length < count) rows.push(appendRow().previousElementSibling);
-  return rows;
+  return rows.map((row) => row ?? appendRow().previousElementSibling);
 }
 
-/** Fill the visible cells from `start` on, or the columns that a header names. Return what to tell the user. */
+/**
+ * Fill the visible cells from `start` on, or the columns that a header names. Lines with product names go to those
+ * products' rows instead, or to blank ones. Return what to tell the user.
+ */
 function pasteCells(copied, start) {
   const first = start.closest("tr");
   const inputs = inputsOf(first);
   const header = readHeader(copied[0], start);
-  const lines = copied.slice(header ? 1 : 0);
   const visible = inputs.slice(inputs.indexOf(start)).filter((input) => input.getClientRects().length);
-  const positions = header ?? visible.map((input) => inputs.indexOf(input));
+  const width = Math.max(...copied.map((line) => line.length));
+  const positions = header ?? visible.slice(0, width).map((input) => inputs.indexOf(input));
+  const hasNames = positions.includes(PRODUCT);
+  const lines = copied.slice(header ? 1 : 0).filter((line) => !hasNames || line.some(Boolean));
   for (const [index, text] of lines.flatMap((line) => [...line.entries()])) {
     if (text && positions[index] !== -1) checkPastedCell(text, inputs[positions[index]]);
   }
-  const filled = rowsToFill(first, lines.length).flatMap((row, number) =>
+  const below = listedRows().filter((row) => row.sectionRowIndex >= first.sectionRowIndex && !row.hidden);
+  // A column of names alone may complete the rows that a column of prices has begun.
+  const isBlank = (row) => (width === 1 ? !keyOf(row, "product") : !inputsOf(row).some(textOf));
+  const free = hasNames ? below.filter((row) => !row.dataset.origin && isBlank(row)) : below;
+  const matched = hasNames ? findProductRows(lines, positions) : [];
+  const rows = completeRows(lines.map((_, number) => matched[number] ?? free.shift()));
+  const filled = rows.flatMap((row, number) =>
     lines[number].flatMap((text, index) => {
+      if (matched[number] && positions[index] === PRODUCT) return []; // It keeps its spelling.
       const input = inputsOf(row)[positions[index]];
       if (input?.type === "checkbox") input.checked = TICKED.test(text);
       else if (input) input.value = text.replace(/\s*[\t\n]\s*/g, " ");
@@ -98,7 +133,9 @@ function pasteCells(copied, start) {
   markEdited();
   const unused = copied[0].filter((text, index) => text && positions[index] === -1);
   const result = `Pasted ${lines.length} ${lines.length === 1 ? "row" : "rows"}${header ? ", by their headings" : ""}.`;
-  return unused.length ? `${result} Left out: ${unused.join(", ")}.` : result;
+  const updated = matched.filter(Boolean).length;
+  const products = hasNames ? ` Products: ${updated} updated, ${lines.length - updated} added.` : "";
+  return result + products + (unused.length ? ` Left out: ${unused.join(", ")}.` : "");
 }
 
 body.addEventListener("paste", (event) => {

@@ -75,16 +75,36 @@ def test_pasted_cells_fill_the_table_from_any_column(user):
 def test_pasted_header_names_the_columns(user):
     user.paste("#new-product", "Artikel\tMwSt. (%)\tPrice (net)\tPreis in EUR\tStaff price\nBier\t19\t4\t4,76\t3\n")
     assert table(user, "product", "price", "vat", "staff") == [["Bier", "4,76", "19", "3"]]
-    assert user.see_element("#pasted") == "Pasted 1 row, by their headings. Left out: Price (net)."
+    assert (
+        user.see_element("#pasted")
+        == "Pasted 1 row, by their headings. Products: 0 updated, 1 added. Left out: Price (net)."
+    )
     user.see_element(cell(1, "staff"))
     user.paste(cell(1, "price"), "Price\n6\n")
     assert table(user, "product", "price") == [["Bier", "6"]]
 
 
+def test_pasted_products_update_their_own_rows(user):
+    user.paste("#new-product", "Product\tPrice\tVAT\tDeposit\nFries\t4\t7\t\nWine\t6\t19\t2\nBeer\t5\t19\t\n")
+    user.paste(cell(1, "product"), "Product\tPrice\nbeer\t5.50\nCola\t3\n\t\nFries\t4.50\n")
+    assert table(user, "product", "price", "vat", "deposit") == [
+        ["Fries", "4.50", "7", ""],
+        ["Wine", "6", "19", "2"],
+        ["Beer", "5.50", "19", ""],
+        ["Cola", "3", "", ""],
+    ]
+    assert user.see_element("#pasted") == "Pasted 3 rows, by their headings. Products: 2 updated, 1 added."
+    user.paste(cell(1, "product"), "Product\tPrice\tBars\nTea\t2\tMain\nTea\t3\tBeach\n")
+    user.paste(cell(1, "product"), "Product\tPrice\tBars\nTea\t4\tBeach\n")
+    user.paste(cell(1, "product"), "Wine\t7\nTea\t5\n")
+    assert 'Copy "Sold at" too' in user.see_element("#pasted.error")
+    assert table(user, "price") == [["4.50"], ["6"], ["5.50"], ["3"], ["2"], ["4"]]
+
+
 def test_paste_that_does_not_fit_changes_nothing(user):
     user.add_products(("Tea", "2"))
     for column, text, cause in (
-        ("product", "Dish\t5\n" * 501, "501 rows, but the limit is 500"),
+        ("product", "Dish\t5\n" * 500, "501 rows, but the limit is 500"),
         ("price", '"5\n120"\n', "several values: 5 and 120"),
         ("bars", "Main\tBeach\n", 'no column for "Beach"'),
         ("deposit", "Cup\tBeach\n", 'yes or no, not "Beach"'),
@@ -92,7 +112,7 @@ def test_paste_that_does_not_fit_changes_nothing(user):
         user.paste(cell(1, column), text)
         assert cause in user.see_element("#pasted.error")
         assert table(user, "product", "price", "deposit", "bars") == [["Tea", "2", "", ""]]
-    user.paste(cell(1, "product"), "".join(f"Dish {number}\t5\n" for number in range(500)))
+    user.paste(cell(1, "product"), "".join(f"Dish {number}\t5\n" for number in range(499)))
     preview(user)
     user.see("500 products")
 
@@ -142,6 +162,19 @@ def test_refused_pin_is_explained_and_the_name_is_kept(user):
     user.submit("/lists/person", name="Ann", pin="12")
     assert "4 to 8 digits" in user.see_element("#form-error")
     assert user.tab.run("document.querySelector('[name=name]').value") == "Ann"
+
+
+def test_chosen_pin_must_be_typed_again_after_going_back(user):
+    user.follow("/lists/person")
+    user.submit("/lists/person", name="Ann", pin="2468")
+    user.go("#go-back")
+    user.see("Type it again")
+    user.activate("details.fold summary")
+    assert not user.tab.run("document.querySelector('[name=pin]').form.reportValidity()")
+    assert user.tab.run("document.activeElement.name") == "pin"
+    user.submit("/lists/person", pin="2468")
+    user.confirm()
+    user.see("2468")
 
 
 def test_deposit_can_be_entered_before_its_drink(user):
