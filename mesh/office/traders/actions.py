@@ -156,6 +156,8 @@ async def pay(
     if equal and not again:
         further = option("For a further payment, add --again.", "Nothing was changed.")
         return [advise(f"Already recorded: {text.payment_text(equal, currency)}. ", further)]
+    if received is None and not due_minor:
+        raise drafts.Refused(f"nothing is owed to or by {trader.name}, so choose who paid. Nothing was recorded")
     payment = drafts.draft_payment(office.book, trader, amount_minor, day or today())
     effects = [
         describe_debt_change(trader.name, due_minor, due_minor - amount_minor, currency),

@@ -75,7 +75,7 @@ def payment_warnings(book: TraderBook, payment: Payment, currency: Currency, due
             return []
         if settles(due_minor):
             return ["This amount was due, but the statements so far do not show it. Issue a new statement."]
-    elif payment.amount_minor * due_minor >= 0:  # An advance may exceed the sales so far.
+    elif settles(due_minor) or not due_minor:  # With nothing owed, it can only be meant as an advance.
         return []
     amount = currency.format(abs(due_minor))
     owed = f"{trader.name} owed the organiser {amount}" if due_minor < 0 else f"{amount} was due to {trader.name}"

@@ -60,6 +60,23 @@ def test_payment_follows_the_debt_and_is_recorded_once(debtor):
     assert debtor.due() == {"Tacos": 0}
 
 
+def test_payment_without_a_debt_needs_its_direction(event):
+    event.run("assign", "Tacos")
+    with running_office(event.home) as office:
+        assert "choose who paid" in office.submit(office.get("/traders"), PAY, amount="5").text
+        advance = office.submit(office.get("/traders"), PAY, amount="5", received="no").text
+        assert "The organiser paid Tacos EUR 5.00" in advance and "Warning" not in advance
+
+
+@pytest.mark.parametrize(("advance", "debt"), [("", "Tacos owed the organiser EUR 0.65"), ("4.25", "EUR 3.60 was due")])
+def test_payment_beyond_the_debt_gets_a_caution(debtor, advance, debt):
+    if advance:
+        debtor.run("pay", "Tacos", advance, "--received")
+    with running_office(debtor.home) as office:
+        assert debt in office.submit(office.get("/traders"), PAY, amount="360").text
+        assert "Warning" not in office.submit(office.get("/traders"), PAY, amount="0.50").text
+
+
 def test_command_keeps_its_direction_and_prints_the_review(debtor):
     output = " ".join(debtor.run("pay", "Tacos", "0.65").split())
     assert "Afterwards, Tacos owes the organiser EUR 1.30. Warning" in output
