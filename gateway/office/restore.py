@@ -125,8 +125,9 @@ def _unpack(backup: IO[bytes], key: RecoveryKey | None, directory: Path) -> dict
 
 
 def _find_event(keys: Collection[Path]) -> Path:
-    """A directory that was packed by hand may have any name, at any depth."""
-    events = [path.parent.parent for path in keys if path.parts[-2:] == (AUTHORITY_DIRECTORY, ROOT_KEY_FILE)]
+    """A directory that was packed by hand may have any name and depth, and other events inside it."""
+    found = {path.parent.parent for path in keys if path.parts[-2:] == (AUTHORITY_DIRECTORY, ROOT_KEY_FILE)}
+    events = [event for event in found if found.isdisjoint(event.parents)]
     if len(events) != 1:
         raise ForeignFile("it has the root keys of several events" if events else "it has no root key")
     return events[0]

@@ -162,6 +162,7 @@ def test_separate_ledger_is_kept_and_hosted_if_it_can_be(tmp_path, venue, roles)
 @pytest.mark.parametrize("top", ["event/", "./event/", "Fête 2031/", "ledger/", "home/ann/event/", "./"])
 def test_directory_that_was_packed_by_hand_or_on_a_mac_is_restored(backup, venue, top):
     files = {name.removeprefix("event/"): content for name, content in read_files(backup).items()}
+    files["last year/authority/root.key"] = files["authority/root.key"]
     remains = {"exports/full-backup/full-backup-1.tar.gz": backup, ".backup-k3x_9q2m/snapshot": b"claims"}
     packed = {top + name: content for name, content in (files | remains).items()}
     attributes = {str(path.with_name(f"._{path.name}")): bytes(163) for path in map(PurePath, ["event", *packed])}
