@@ -71,7 +71,11 @@ function checkPastedCell(text, input) {
 function findProductRows(lines, positions) {
   const names = lines.map((line) => matchKey(line[positions.indexOf(PRODUCT)]));
   const unmatched = new Set(listedRows().filter((row) => keyOf(row, "product")));
-  const listed = Map.groupBy(unmatched, (row) => keyOf(row, "product"));
+  const listed = new Map();
+  for (const row of unmatched) {
+    const key = keyOf(row, "product");
+    listed.set(key, [...(listed.get(key) ?? []), row]);
+  }
   return names.map((name, number) => {
     let rows = listed.get(name) ?? [];
     const isShared = rows.length > 1 || names.indexOf(name) !== names.lastIndexOf(name);
