@@ -11,7 +11,7 @@ from gateway.forwarding.plan import LOOPBACK
 from gateway.office.child import run_child, wait_until_unlocked
 from gateway.office.progress import describe_failure
 from mesh.errors import TapmeshError
-from mesh.office.hosted import LEDGER_DIRECTORY, REGISTER_DIRECTORY, SUPERSEDED_FILE, HostedState, read_hosted_state
+from mesh.office.hosted import LEDGER_DIRECTORY, REGISTER_DIRECTORY, HostedState, is_superseded, read_hosted_state
 from mesh.payments.service.entry_loader import load_entries
 from mesh.payments.service.laptop import has_had_reader, register_options
 from mesh.payments.storage.stores import STORE_FILES
@@ -57,7 +57,7 @@ class HostedProgram:
 
     @property
     def is_superseded(self) -> bool:
-        return (self.directory / SUPERSEDED_FILE).exists()
+        return is_superseded(self.directory)
 
     def observe(self, event: dict[str, Any]) -> None:
         self._check_for_reader()

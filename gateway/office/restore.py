@@ -24,7 +24,14 @@ from mesh.errors import LocalError, TapmeshError
 from mesh.limits import BACKUP_BYTES_MAX
 from mesh.office.backup import read_backup_time_ms
 from mesh.office.backup_remains import RESTORE_SCRATCH, remove_remains, scratch_directory
-from mesh.office.hosted import LEDGER_DIRECTORY, SUPERSEDED_FILE, HostedState, keeps_ledger, read_hosted_state
+from mesh.office.hosted import (
+    LEDGER_DIRECTORY,
+    SUPERSEDED_FILE,
+    HostedState,
+    is_superseded,
+    keeps_ledger,
+    read_hosted_state,
+)
 from mesh.office.location import is_stall_directory, stall_of, venue_of
 from mesh.payments.formatting.labels import format_local_minute
 from mesh.payments.remedies import Caution
@@ -178,7 +185,7 @@ def _mark_copies(event: Path, separate: Path | None) -> None:
     mark_as_copy(event / AUTHORITY_DIRECTORY / ROOT_KEY_FILE)
     if is_hosted:
         mark_as_copy(hosted / LINK_KEY_FILE)
-    if (hosted / SUPERSEDED_FILE).exists():
+    if is_superseded(hosted):
         # The laptop had stopped following the event. What it had of the other office must not pass for a sync.
         (hosted / SUPERSEDED_FILE).unlink()
         mark_as_recovered_before(event / AUTHORITY_DIRECTORY / ROOT_KEY_FILE)

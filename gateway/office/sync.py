@@ -20,7 +20,7 @@ from gateway.office.progress import describe_failure
 from mesh.core.log_flags import is_decision_log
 from mesh.errors import LocalError
 from mesh.messages import _, join
-from mesh.office.hosted import is_superseded
+from mesh.office.hosted import LEDGER_DIRECTORY, is_superseded
 from mesh.office.ledger_link import sync_after_round
 from mesh.office.publishing import PublishingRound
 from mesh.office.registry_recovery import recover_registry
@@ -140,7 +140,7 @@ class BackgroundSync:
 
     def _has_handed_over(self) -> bool:
         has_synced = self.synced_at is not None and self.synced_at > self._connected_at + HANDOVER_S
-        return has_synced and self._round_wanted is None and is_superseded(self._venue)
+        return has_synced and self._round_wanted is None and is_superseded(self._venue / LEDGER_DIRECTORY)
 
     async def _rest(self) -> None:
         self.state = _RESTING

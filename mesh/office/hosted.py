@@ -48,13 +48,13 @@ def read_hosted_state(directory: Path) -> HostedState:
         return HostedState.MOVING
     if open_authority(directory.parent / AUTHORITY_DIRECTORY).is_released(read_device_certificates(directory)[1]):
         return HostedState.REMOVED
-    if origin is AuthorityOrigin.COPY or (directory / SUPERSEDED_FILE).exists():
+    if origin is AuthorityOrigin.COPY or is_superseded(directory):
         return HostedState.COPIED
     return HostedState.ENABLED
 
 
-def is_superseded(venue: Path) -> bool:
-    return (venue / LEDGER_DIRECTORY / SUPERSEDED_FILE).exists()
+def is_superseded(directory: Path) -> bool:
+    return (directory / SUPERSEDED_FILE).exists()
 
 
 def is_office_register(device: DeviceCertificate) -> bool:
