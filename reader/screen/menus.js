@@ -205,14 +205,17 @@ async function receipts(app) {
   const markOf = (sale) => {
     if (sale.gives_back) return labels.givenBack;
     if (!isRefundable(sale)) return labels.refunded;
-    return isTouched(sale) ? labels.partlyRefunded(money(sale.refunded_minor)) : "";
+    const refundedMinor = sale.refunded_minor + sale.manager_refunded_minor;
+    return isTouched(sale) || refundedMinor ? labels.partlyRefunded(money(refundedMinor)) : "";
   };
   const totalOf = (sale) => `${money(sale.total_minor)} ${markOf(sale)}`.trim();
   const open = (sale) => () => desk.menu(`${TEXTS.receipt} ${sale.receipt_id}, ${sale.clock}, ${totalOf(sale)}`, () => [
     { name: labels.show, act: commandAction(app, `receipt ${sale.receipt_id}`) },
     ...(app.about.prints ? [{ name: labels.print, act: commandAction(app, `print ${sale.receipt_id}`) }] : []),
-    ...(!isRefundable(sale) ? [] : [
+    ...(!isRefundable(sale) || sale.manager_refunded_minor ? [] : [
       { name: isTouched(sale) ? labels.rest : labels.all, data: money(sale.refunded_minor - sale.total_minor), act: () => submitOrder(app, labels.all, `back ${sale.receipt_id}`) },
+    ]),
+    ...(!isRefundable(sale) ? [] : [
       ...(sale.lines.length > 1 || sale.lines[0]?.quantity > 1 ? sale.lines : []).filter((line) => line.item && line.quantity > 0 && unitsLeft(line) > 0).map((line) => ({
         name: labels.one(`1 ${productOf(line)}`), data: money(-Math.round(line.gross_minor / line.quantity)), act: () => submitOrder(app, labels.one(`1 ${productOf(line)}`), `back ${sale.receipt_id} 1 ${line.item}`),
       })),

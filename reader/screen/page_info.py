@@ -4,9 +4,9 @@ A poll is answered from cached values and triggers a refresh, which runs only wh
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from functools import partial
-from itertools import chain, islice
+from itertools import chain, islice, tee
 from typing import Final
 
 import trio
@@ -23,6 +23,7 @@ from mesh.payments.views.lists.stock import StockPlaces, stock_levels_at
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.sales.log_order import money_logs
 from mesh.payments.views.workplaces import bars_with_sales
+from mesh.payments.views.wristbands.refunds import refunded_minor
 from mesh.replication.backlog import Backlog
 from reader.display.panel_parts import order_choices
 from reader.orders.item_list import AMOUNT
@@ -31,7 +32,14 @@ from reader.payments.abilities import Abilities
 from reader.payments.table import offered_payments
 from reader.register.bar import own_names, own_trader, sold_out_products
 from reader.register.commands import Register
-from reader.register.own_sales import read_history, read_log_sales, scan_own_entries, stored_predecessors
+from reader.register.own_sales import (
+    SaleHistory,
+    payment_of,
+    read_history,
+    read_log_sales,
+    scan_own_entries,
+    stored_predecessors,
+)
 from reader.register.refund_selection import refunds_of
 from reader.screen.outcomes import PAID_ORDERS_MAX
 from reader.screen.page_protocol import ReceiptSummary, ReceiptSummaryLine, RegisterInfo, catalogue_id
@@ -162,23 +170,24 @@ class PageInfo:
     async def receipts(self) -> list[ReceiptSummary]:
         """The last sales of this register, newest first."""
 
-        def summarise(sales: Iterator[tuple[Entry, SaleBody]]) -> list[ReceiptSummary]:
-            recent = list(islice(sales, RECEIPTS_SHOWN))  # A sale's refunds are newer, so they are among these.
-            return [
-                self._summarise(entry, sale, [other for _, other in recent if other.about == sale.nonce])
-                for entry, sale in recent
-            ]
+        def read(entries: Iterator[Entry]) -> list[tuple[Entry, SaleHistory]]:
+            newest, *copies = tee(entries, 1 + RECEIPTS_SHOWN)
+            sales = islice((entry for entry in newest if entry.kind == Kind.SALE), RECEIPTS_SHOWN)
+            pairs = zip(sales, copies, strict=False)
+            return [(entry, read_history(decode_sale(entry.body), copy)) for entry, copy in pairs]
 
-        return await self._scan_sales(summarise)
+        return [self._summarise(entry, history) for entry, history in await scan_own_entries(self._device, read)]
 
     async def find_receipt(self, receipt_id: str) -> ReceiptSummary:
         """Search all of this register's sales, in a thread. Raises `LocalError`."""
         await self._device.precedence.yield_to_tap()
         recorded = await self._register.find_receipt(receipt_id)
         history = await scan_own_entries(self._device, partial(read_history, recorded.sale))
-        return self._summarise(recorded.entry, recorded.sale, history.refunds)
+        return self._summarise(recorded.entry, history)
 
-    def _summarise(self, entry: Entry, sale: SaleBody, refunds: Sequence[SaleBody]) -> ReceiptSummary:
+    def _summarise(self, entry: Entry, history: SaleHistory) -> ReceiptSummary:
+        sale = history.sale
+        refunds = () if sale.about else history.refunds
         lines, goods = [], Counter(line.product for line in sale.order.lines if line.kind is LineKind.GOODS)
         for line in sale.order.lines:
             name = self._register.issuer.product_name(sale, line)
@@ -190,8 +199,18 @@ class PageInfo:
             lines.append(ReceiptSummaryLine(line.product, line.quantity, name, line.gross_minor, item, *kinds, units))
         total = sum(line.gross_minor for line in sale.order.lines)
         clock, receipt_id = format_local_time(entry.time_ms)[11:16], self._device.certificate.receipt_id(sale.number)
-        refunded_minor = -sum(line.gross_minor for refund in refunds for line in refund.order.lines)
-        return ReceiptSummary(sale.number, clock, total, bool(sale.about), tuple(lines), receipt_id, refunded_minor)
+        here_minor = -sum(line.gross_minor for refund in refunds for line in refund.order.lines)
+        refunded = here_minor, self._refunded_by_managers(history)
+        return ReceiptSummary(sale.number, clock, total, bool(sale.about), tuple(lines), receipt_id, *refunded)
+
+    def _refunded_by_managers(self, history: SaleHistory) -> int:
+        views, total_minor = self._device.views, 0
+        tap_ids = {tender.reference for tender in history.sale.tenders}
+        for card in {payment_of(tap).card for tap in history.taps.values()}:
+            with views.changing:
+                account = views.cards.account(card)
+            total_minor += refunded_minor(account, (tap for tap in account.counted if tap.tap_id in tap_ids))
+        return total_minor
 
     async def load_recent_sales(self) -> list[bytes]:
         """Rank the best sellers, and return the order ids of the last sales, oldest first.

@@ -313,6 +313,8 @@ class ReceiptSummary:
     receipt_id: str
     """The number with the register's series, as commands need it."""
     refunded_minor: int = 0
+    manager_refunded_minor: int = 0
+    """What the office has refunded besides, after which the register cannot refund all the rest."""
 
     def fields(self) -> dict[str, object]:
         return {
@@ -323,6 +325,7 @@ class ReceiptSummary:
             "lines": [line.fields() for line in self.lines],
             "receipt_id": self.receipt_id,
             "refunded_minor": self.refunded_minor,
+            "manager_refunded_minor": self.manager_refunded_minor,
         }
 
 

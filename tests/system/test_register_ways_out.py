@@ -1,15 +1,16 @@
 """A real register's page leads back to selling, tells what each party got, and asks again about a doubtful amount."""
 
+import json
 from contextlib import ExitStack
 
 import pytest
 
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.inspected_screen import Gallery, InspectedScreen
-from tests.support.processes.commands import CATALOGUE
-from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
+from tests.support.processes.commands import CATALOGUE, TAPMESH
+from tests.support.processes.deployment import Reader, create_office, enrol, peer_option, publish_list
 from tests.support.processes.panel_clock import expire_panels, hold_panels
-from tests.support.processes.programs import free_tcp_ports
+from tests.support.processes.programs import free_tcp_ports, run_ok
 from tests.support.wording import Button, Headline
 
 __all__ = ["hold_panels"]
@@ -97,6 +98,17 @@ def test_refund_without_its_wristband_ends_truthfully(staff):
     staff.open_receipt(1)
     staff.reads("18.00 (refunded)")
     assert "Refund " not in staff.text(".keys") and staff.drawer_matches("140")
+
+
+def test_receipt_shows_a_managers_refund_and_no_longer_offers_all(staff, tmp_path):
+    staff.sell_two_beers()
+    found = json.loads(run_ok(TAPMESH, "cases", "find", "--dir", staff.bar.directory, "--amount=40", "--json"))
+    purchase = found["history"]["wristband"], found["history"]["taps"][-1]["name"]
+    network = peer_option(staff.bar.program), "--no-mdns", "--interface=127.0.0.1"
+    run_ok(TAPMESH, "adjust", "refund", *purchase, "4", "--venue", tmp_path / "event", *network)
+    staff.touch(Button.MORE, "Receipts", "2 Beer")
+    staff.reads("18.00 (4.00 refunded)")
+    assert "Refund 1 Beer" in staff.text(".keys") and "Refund all" not in staff.text(".keys")
 
 
 def test_receipts_show_what_is_left_and_belong_to_the_last_guest(staff):
