@@ -29,9 +29,10 @@ from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.cases import case_outcomes
 from mesh.office.closing.clocks import clock_outcomes
 from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, ticket_outcomes
+from mesh.office.closing.interrupted_taps import interrupted_tap_outcomes
 from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, guest_items
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
-from mesh.office.closing.taps import interrupted_tap_outcomes, missing_tap_outcomes
+from mesh.office.closing.taps import missing_tap_outcomes
 from mesh.office.closing.untrusted_sales import untrusted_sales_outcomes
 from mesh.office.manager import append_groups, as_manager, manager_holdings
 from mesh.office.payouts.directory import restore_obstacles
