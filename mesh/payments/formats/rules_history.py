@@ -71,6 +71,8 @@ class Rules:
     splits_unfinished_voids: bool = _since(7)
     measures_gaps_by_branch: bool = _since(7)
 
+    completes_top_ups: bool = _since(8)
+
     @property
     def is_initial(self) -> bool:
         """True for the first version, which is also assumed of a device that has reported none."""
