@@ -84,9 +84,6 @@ def _settle(state: ClosingState) -> Step:
     if left_minor := journal.risks[Risk.LEFT_BEHIND]:
         amount = journal.summary.currency.format(left_minor)
         return Step(Status.CHECK, f"{amount} was not carried over to guests' replacements. See the summary.")
-    if misdated_minor := journal.risks[Risk.CLOCKS]:  # Its standard outcome signs nothing, so nothing else leads there.
-        amount = journal.summary.currency.format(misdated_minor)
-        return Step(Status.CHECK, f"Clocks disagreed, so guests bear {amount} that finders may have spent.")
     return Step(Status.DONE, "Nothing is left to sign.")
 
 

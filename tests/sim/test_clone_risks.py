@@ -1,4 +1,4 @@
-"""What Summary names of a clone's purchases, besides a reimbursement that is undecided."""
+"""A clone's purchases are reimbursed by default, and Summary names what a manager defers or refuses."""
 
 import pytest
 
@@ -31,7 +31,7 @@ def sign(event, **answers):
     event.venue.sync()
     risks = read_journal(event.office).risks
     assert plan.total_risk_minor == sum(risks.values())
-    return plan, (risks[Risk.CLONES], risks[Risk.REFUSED])
+    return plan, (risks[Risk.CLONES], risks[Risk.UNREIMBURSED])
 
 
 def payable_minor(event):
@@ -42,7 +42,8 @@ def payable_minor(event):
 def test_refusal_is_a_risk_of_what_a_reimbursement_pays(story):
     with after(story) as event:
         closing.gather(event)
-        assert sign(event, clones=Choice.REIMBURSE)[1] == (0, 0)
+        _, (undecided_minor, above_cap_minor) = sign(event)
+        assert (undecided_minor, above_cap_minor) == (0, 10_00 * (story == TWICE))
         reimbursed_minor = payable_minor(event)
     with after(story) as event:
         closing.gather(event)
@@ -55,11 +56,11 @@ def test_refusal_is_a_risk_of_what_a_reimbursement_pays(story):
 def test_refusing_one_of_two_cases_counts_no_money_twice(refused, ending):
     with after(f"{TWICE} {ending}") as event:
         closing.gather(event)
-        _, (undecided_minor, _) = sign(event)
+        _, (undecided_minor, _) = sign(event, clones=Choice.DEFER)
         case = list(cases_of(HeldCases(event.office), event.counters.cards[event.person(Step("")).wristbands[0]]))[
             refused
         ]
-        _, risks = sign(event, changes={case.id: Choice.GUEST})
+        _, risks = sign(event, clones=Choice.DEFER, changes={case.id: Choice.GUEST})
     assert sum(risks) == undecided_minor and risks[1]
 
 
@@ -69,10 +70,11 @@ def test_preview_asks_for_what_it_reimburses_although_a_finders_purchase_is_unde
         assert sign(event, clones=Choice.REIMBURSE)[0].clones_minor == 20_00
 
 
-def test_default_refuses_nothing():
+def test_deferred_reimbursement_is_the_default_of_the_next_preview():
     with after(CLONED) as event:
         closing.gather(event)
-        assert sign(event)[1] == (20_00, 0)
+        assert sign(event, clones=Choice.DEFER)[1] == (20_00, 0)
+        assert (sign(event)[1], payable_minor(event)) == ((0, 0), 45_00)
 
 
 def test_later_reimbursement_ends_the_risk():
@@ -85,18 +87,17 @@ def test_later_reimbursement_ends_the_risk():
 
 CANCELLED = "partition top_up=50 copy top_up#12!ac"
 HIDDEN = {
-    # The story, and the euros that are named.
+    # The story, and the euros that the closing reimburses.
     "clone": (f"{CANCELLED} thief.buy=2 buy@C=5!ac buy@C=5!ac check_balance@C", 2),
     "above the cap": (f"{CANCELLED} thief.buy=20 thief.buy=20 buy@C=5!ac check_balance@C", 30),
     "guest has complained": (f"{CANCELLED} thief.buy=2 buy@C=5!ac check_balance@C connect_all ask_at_office", 0),
-    "case": (f"{CANCELLED} thief.buy=2 check_balance@C buy@C=5", 0),
+    "case": (f"{CANCELLED} thief.buy=2 check_balance@C buy@C=5", 5),
     "no clone": (f"{CANCELLED} buy@C=5!ac buy@C=5!ac check_balance@C buy@C=2", 0),
 }
 
 
 @pytest.mark.parametrize(("story", "euros"), HIDDEN.values(), ids=HIDDEN)
-def test_clone_that_forks_only_from_a_cancelled_write_is_named(story, euros):
+def test_clone_that_forks_only_from_a_cancelled_write_is_reimbursed(story, euros):
     with after(story) as event:
         closing.gather(event)
-        sign(event)
-        assert read_journal(event.office).risks[Risk.HIDDEN_CLONES] == 100 * euros
+        assert sign(event)[0].cost_minor == 100 * euros

@@ -28,11 +28,11 @@ STORIES = {
     "false answer, which is a shortage": (COUNTED.format("answer_falsely=400"), {}),
     "torn top-up, entered again": ("top_up=50 top_up@B=20!bc buy top_up=20", {Risk.REJECTED: 20}),
     "sale or payout": ("partition top_up=50 buy=50 lose check_balance@C", {Risk.GUESSED: 50, Risk.REPLACEMENTS: 50}),
-    "clone": ("top_up=50 copy partition@C thief.buy@C=20 buy=5", {Risk.CLONES: 20}),
-    "cash after a block": (f"{BLOCKED} thief.buy@B=10 thief.pay_out@B", {Risk.BLOCKS: 50}),
+    "clone": ("top_up=50 copy partition@C thief.buy@C=20 buy=5", {}),
+    "cash after a block": (f"{BLOCKED} thief.buy@B=10 thief.pay_out@B", {Risk.UNREIMBURSED: 30}),
     "cash after a replacement": (
-        "top_up=30 partition@B lose_wristband ask_at_till thief.pay_out@B",
-        {Risk.CASH_PAYOUTS: 30},
+        "top_up=50 partition@B lose_wristband ask_at_till thief.pay_out@B",
+        {Risk.UNREIMBURSED: 20},
     ),
     "stolen till's reservation": ("top_up=300 pay_out@B!x lose@B revoke", {Risk.RESERVATIONS: 300}),
     "cancelled ticket": (f"{TICKET} load cancel_credit import_list", {}),
@@ -65,7 +65,7 @@ def test_summary_lists_the_nights_warnings_until_they_are_decided():
     with after(f"{BLOCKED} thief.buy@B=10 connect_all") as event:
         [item] = read_journal(event.office).open_items
         warning = item.warning
-        assert (warning.code, item.risk, item.risk_minor) == ("used_after_block", Risk.BLOCKS, 10_00)
+        assert (warning.code, item.risk, item.risk_minor) == ("used_after_block", Risk.UNREIMBURSED, 10_00)
         assert warning.subject in {problem.subject for problem in night_report(event.office, 0).problems}
 
 

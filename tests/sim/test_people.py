@@ -13,7 +13,7 @@ from tests.simulators.people.money.excuses import Excuse, ExcuseRecord
 from tests.simulators.people.money.festival import ACTIONS, Assertion
 from tests.simulators.people.money.search import draw_history, parse_history, run_history, shrink
 from tests.simulators.people.money.steps import parse_step
-from tests.simulators.people.money.table import BLOCKS, CREW_WORDS, HURRIED_WORDS, RARE, SCRIPTED
+from tests.simulators.people.money.table import BLOCKS, COLLUSION, CREW_WORDS, HURRIED_WORDS, RARE, SCRIPTED
 from tests.simulators.people.truth import Bounds
 from tests.support.tiers import seed_sweep
 
@@ -257,7 +257,7 @@ def test_many_seeds(seed):
 
 
 def test_table_has_every_action():
-    words = (*HURRIED_WORDS, *CREW_WORDS, *SCRIPTED, *BLOCKS, *" ".join(RARE.values()).split())
+    words = (*HURRIED_WORDS, *CREW_WORDS, *SCRIPTED, *BLOCKS, *" ".join((*RARE.values(), *COLLUSION)).split())
     assert {parse_step(word).action for word in words} == ACTIONS.keys()
 
 

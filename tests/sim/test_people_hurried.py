@@ -10,6 +10,7 @@ from tests.simulators.people.money import closing, devices
 from tests.simulators.people.money.festival import Assertion
 from tests.simulators.people.money.scenes import after
 from tests.simulators.people.money.search import draw_history, parse_history, run_history
+from tests.simulators.people.money.table import COLLUSION
 from tests.support.tiers import seed_sweep
 
 SEEDS = range(1, 1001)
@@ -26,7 +27,7 @@ READ_BY_A_VOIDED_SALE = "top_up@B=30 partition buy lose buy lose_wristband ask_a
 
 STORIES = {
     "refunded_purchase_is_not_taken_for_the_clones": (
-        "top_up=50 copy partition@A thief.buy@A=2 buy@B=5 refund_purchase tick_reimbursement"
+        "top_up=50 copy partition@A thief.buy@A=2 buy@B=5 refund_purchase"
     ),
     "readers_show_what_a_clone_has_left": (
         "top_up=300 partition@C copy thief.pay_out return_cups@C buy@C=2 lose@C check_balance@B"
@@ -86,7 +87,7 @@ STORIES = {
     "finder_spends_a_top_up_that_the_replacement_lacked": (
         "top_up@C=2 partition top_up lose_wristband ask_at_till@C thief.buy tills:3 bars:0 ceiling:15000"
     ),
-    "cash_payout_after_a_replacement_is_charged": "top_up=50 partition@B lose_wristband ask_at_till thief.pay_out@B",
+    "cash_above_the_cap_is_charged": "top_up=50 partition@B lose_wristband ask_at_till thief.pay_out@B",
     "one_of_two_replacements_is_paid": "top_up=50 partition lose_wristband ask_at_till buy replace_again@B",
     "lost_replacement_is_a_named_loss": (
         f"{OWN_TILL} top_up=50 partition lose_wristband ask_at_till lose buy claim_every_number"
@@ -98,23 +99,21 @@ STORIES = {
     "torn_replacement_is_not_taken_for_purchases": f"{ISSUED_AFRESH} buy@B=2 lose@B buy@C=2 commission:10",
     "torn_replacement_is_no_part_of_a_longer_gap": f"{ISSUED_AFRESH} buy@B=2 buy@B=2 lose@B buy@C=2 commission:10",
     # Clones
-    "clone_is_named_and_not_reimbursed": CLONED,
+    "clone_is_reimbursed": CLONED,
     "unsynced_top_ups_hide_a_second_copy": (
         "top_up=50 partition@B copy top_up top_up top_up copy spree@B ceiling:1000000"
     ),
-    "clone_is_reimbursed_if_ticked": f"{CLONED} tick_reimbursement",
+    "clone_can_be_decided_later": f"{CLONED} defer_clones",
     "refusal_is_named": "partition top_up=30 copy thief.buy buy@B ask_at_till connect_all write_off_cases",
-    "clone_behind_cancelled_writes_is_named": (
+    "clone_behind_cancelled_writes_is_reimbursed": (
         "partition top_up=100 copy top_up#12!ac thief.buy=2 buy@C=30!ac buy@C!ac pay_out ceiling:1000000"
     ),
-    "second_clone_is_named": f"{FIRST_CLONE} copy partition@B thief.buy@B=20 buy=2",
-    "second_clone_is_reimbursed": f"{FIRST_CLONE} copy partition@B thief.buy@B=20 buy=2 tick_reimbursement",
-    "finder_hides_no_clone": f"{FIRST_CLONE} partition@B lose_wristband ask_at_till thief.buy@B=20 tick_reimbursement",
+    "second_clone_is_reimbursed": f"{FIRST_CLONE} copy partition@B thief.buy@B=20 buy=2",
+    "finder_hides_no_clone": f"{FIRST_CLONE} partition@B lose_wristband ask_at_till thief.buy@B=20",
     "replacement_from_a_clones_record_keeps_the_guests_branch": (
-        "top_up=50 copy partition@C buy@C=5 thief.buy=2 partition@B thief.buy@B=20 lose_wristband ask_at_till "
-        "tick_reimbursement"
+        "top_up=50 copy partition@C buy@C=5 thief.buy=2 partition@B thief.buy@B=20 lose_wristband ask_at_till"
     ),
-    "clones_cash_payout_is_never_reimbursed": "top_up=30 copy partition thief.pay_out buy@B=2 tick_reimbursement",
+    "clones_cash_payout_is_reimbursed": "top_up=30 copy partition thief.pay_out buy@B=2",
     "own_purchase_arrives_after_a_reimbursement": "top_up copy partition buy=5 thief.buy@B ask_at_office ask_at_till@B",
     # Traders
     "credited_top_up_is_charged_to_its_trader_once": "top_up partition@B top_up@B lose@B revoke credit_top_ups buy=5",
@@ -147,6 +146,13 @@ STORIES = {
 @pytest.mark.parametrize("name", STORIES)
 def test_story(name):
     outcome = run_history(parse_history(f"{STORIES[name]} hurried"))
+    assert not outcome.violations, f"\n{outcome}"
+
+
+@pytest.mark.parametrize("index", range(len(COLLUSION)))
+@pytest.mark.parametrize("manager", ["hurried", ""])
+def test_a_guest_and_an_accomplice_gain_at_most_the_cap(index, manager):
+    outcome = run_history(parse_history(f"{COLLUSION[index]} ceiling:1000000 {manager}"))
     assert not outcome.violations, f"\n{outcome}"
 
 

@@ -1,4 +1,4 @@
-"""What a lost wristband's owner bears only by a time that the logs contradict is a named risk, and changes no amount.
+"""A time that the logs contradict takes nothing from a lost wristband's owner.
 
 The cap on reimbursements is 30.00 here.
 """
@@ -7,21 +7,16 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.office.closing_state import ClosingState
-from gateway.office.closing_steps import closing_steps
-from gateway.office.payout_steps import Status
 from gateway.settlement.journal.lost_devices import Unsynced
 from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind, Lane
-from mesh.office.closing.clocks import TOPIC, clock_row_id
 from mesh.office.closing.open_items import Risk
 from mesh.office.closing.outcome import Answers
-from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
+from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing, preview_guest
 from mesh.payments.entries.clocks import LEDGER
 from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.entries.wristband_record import key_id
-from mesh.payments.views.night.assemble import night_report
-from mesh.payments.views.night.misdated_spending import find_misdated_spending
+from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.wristbands.questions import Topic
 from tests.simulators.people.money import closing
@@ -36,28 +31,28 @@ REPLACED = "lose_wristband ask_at_till"
 
 STORIES = {
     # The story, and in euros: what the guest is paid, and the risks.
-    "block": (f"{STOPPED} {BLOCKED} thief.buy@B=20", 40, {Risk.CLOCKS: 20}),
-    "replacement": (f"{STOPPED} {REPLACED} thief.buy@B=20", 40, {Risk.CLOCKS: 20}),
-    "both": (f"{STOPPED} {BLOCKED} thief.buy@B=20 ask_at_till thief.buy@B=5", 35, {Risk.CLOCKS: 25}),
-    "inherited block": (f"{STOPPED} partition@A {BLOCKED} ask_at_till buy@B=20", 40, {Risk.CLOCKS: 20}),
-    "cash": (f"{STOPPED} {BLOCKED} thief.pay_out@B", 0, {Risk.CLOCKS: 60}),
-    "cash after a replacement": (f"{STOPPED} {REPLACED} thief.pay_out@B", 0, {Risk.CLOCKS: 60}),
-    "then a right clock": (f"{STOPPED} partition@C {BLOCKED} thief.buy@B=20 thief.buy@C=5", 40, {Risk.CLOCKS: 20}),
+    "block": (f"{STOPPED} {BLOCKED} thief.buy@B=20", 60, {}),
+    "replacement": (f"{STOPPED} {REPLACED} thief.buy@B=20", 60, {}),
+    "both": (f"{STOPPED} {BLOCKED} thief.buy@B=20 ask_at_till thief.buy@B=5", 60, {}),
+    "inherited block": (f"{STOPPED} partition@A {BLOCKED} ask_at_till buy@B=20", 60, {}),
+    "cash": (f"{STOPPED} {BLOCKED} thief.pay_out@B", 30, {Risk.UNREIMBURSED: 30}),
+    "cash after a replacement": (f"{STOPPED} {REPLACED} thief.pay_out@B", 30, {Risk.UNREIMBURSED: 30}),
+    "then a right clock": (f"{STOPPED} partition@C {BLOCKED} thief.buy@B=20 thief.buy@C=5", 60, {}),
     "beside cash after the block": (
         "top_up=60 stop_clock@C partition@B lose_wristband report_loss thief.buy@C=20 thief.pay_out@B",
-        0,
-        {Risk.CLOCKS: 20, Risk.BLOCKS: 40},
+        30,
+        {Risk.UNREIMBURSED: 30},
     ),
     "another wristband's order": (
         f"top_up=60 stop_clock_unobserved@B Bob.top_up {BLOCKED} thief.buy@B=20 Bob.buy@B=10",
-        40,
-        {Risk.CLOCKS: 20},
+        60,
+        {},
     ),
-    "report": (f"top_up=60 stop_clock@B {BLOCKED} thief.buy@B=20", 40, {Risk.CLOCKS: 20}),
+    "report": (f"top_up=60 stop_clock@B {BLOCKED} thief.buy@B=20", 60, {}),
     "top-up before a slow till's replacement": (
         f"top_up=30 partition@B stop_clock@A top_up@B=30 {REPLACED} thief.buy@B=20",
-        40,
-        {Risk.CLOCKS: 20},
+        60,
+        {},
     ),
     "after a tap at a right clock": (f"{STOPPED} partition@C {BLOCKED} thief.buy@C=5 thief.buy@B=20", 60, {}),
     "vouched-for": (f"{STOPPED} buy@B=20 buy=5 {BLOCKED}", 35, {}),
@@ -71,7 +66,7 @@ STORIES = {
 
 def sign(event, choice=None):
     """Sign the preview, and return it."""
-    changes = {clock_row_id(card): choice for card in event.counters.cards.values()} if choice else {}
+    changes = {card.hex(): choice for card in event.counters.cards.values()} if choice else {}
     plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings(), Answers(changes=changes))
     for kind, body in plan.entries:
         event.venue.publish(kind, body)
@@ -88,12 +83,8 @@ def outcome(event):
 
 def close(event):
     closing.gather(event)
-    rows = [row for row in sign(event).outcomes if row.topic == TOPIC]
-    paid, risks = outcome(event)
-    assert sum(row.risk_minor for row in rows) == 100 * risks.get(Risk.CLOCKS, 0)
-    assert len(rows) == (Risk.CLOCKS in risks)
-    assert not any(row.entries for row in rows)
-    return paid, risks
+    sign(event)
+    return outcome(event)
 
 
 @pytest.mark.parametrize(("story", "paid", "risks"), STORIES.values(), ids=STORIES)
@@ -112,44 +103,42 @@ def test_story_passes_the_people_check(name, manager):
 
 @pytest.mark.full
 @pytest.mark.parametrize("loss", [BLOCKED, REPLACED], ids=["block", "replacement"])
-def test_people_check_notices_a_loss_that_no_risk_names(loss):
+def test_people_check_notices_a_wrong_clock_that_no_log_shows(loss):
     result = run_history(parse_history(f"top_up=60 stop_clock_unobserved@B {loss} thief.buy@B=20 hurried"))
     assert {violation.assertion.name for violation in result.violations} == {"GUEST_WHOLE", "VERDICT_TRUE"}
 
 
-@pytest.mark.parametrize("is_signed", [False, True], ids=["at once", "later"])
-@pytest.mark.parametrize("name", ["block", "replacement", "both", "then a right clock"])
-def test_manager_can_reimburse_the_guest(name, is_signed):
+@pytest.mark.parametrize(("name", "spent"), [("block", 20), ("replacement", 20), ("both", 25)])
+def test_manager_can_leave_the_purchases_to_the_guest(name, spent):
     with after(STORIES[name][0]) as event:
         closing.gather(event)
-        if is_signed:
-            sign(event)
-        plan = sign(event, "finder")
-        assert outcome(event) == (60, {})
-        assert plan.outcomes[-1].guest_minor == 100 * STORIES[name][2][Risk.CLOCKS]
+        assert sign(event, "guest").outcomes[0].topic == Topic.CLOCK
+        assert outcome(event) == (60 - spent, {Risk.UNREIMBURSED: spent})
         assert not sign(event).outcomes
 
 
-def test_guest_can_be_reimbursed_after_the_balance_has_expired():
+def test_guest_is_reimbursed_after_the_balance_has_expired():
     with after(STORIES["block"][0]) as event:
         closing.gather(event)
         play(event, "expire")
-        assert outcome(event) == (0, {Risk.CLOCKS: 20})
-        sign(event, "finder")
+        assert outcome(event) == (0, {Risk.UNREIMBURSED: 20})
+        sign(event)
         assert outcome(event) == (20, {})
 
 
-def test_what_exceeds_the_cap_stays_a_risk():
+@pytest.mark.parametrize(("choice", "paid", "risks"), [(None, 40, {Risk.UNREIMBURSED: 20}), ("above-cap", 60, {})])
+def test_manager_decides_what_exceeds_the_cap(choice, paid, risks):
     with after(f"{STOPPED} {BLOCKED} thief.buy@B=50") as event:
         closing.gather(event)
-        assert sign(event, "finder").cost_minor == 30_00
-        assert outcome(event) == (40, {Risk.CLOCKS: 20})
+        assert sign(event, choice).cost_minor == 100 * (paid - 10)
+        assert outcome(event) == (paid, risks)
 
 
-def test_cost_stays_with_the_row_that_causes_it():
-    with after(STORIES["then a right clock"][0]) as event:
-        closing.gather(event)
-        assert [(row.topic, row.cost_minor) for row in sign(event).outcomes] == [(Topic.BLOCK, 5_00), (TOPIC, 0)]
+@pytest.mark.parametrize("name", ["block", "replacement"])
+def test_wristbands_page_shows_the_same_outcome(name):
+    with after(f"{STORIES[name][0]} connect_all") as event:
+        preview = preview_guest(event.office, next(iter(event.counters.cards.values())))
+    assert (preview.rows[0].topic, preview.payable_minor) == (Topic.CLOCK, 60_00)
 
 
 @pytest.mark.parametrize("loss", [BLOCKED, REPLACED], ids=["block", "replacement"])
@@ -169,7 +158,7 @@ def test_report_doubts_only_the_taps_within_its_offset():
         play(event, "buy@B=5")
         event.venue.wait(2 * HOUR_S)
         play(event, f"{BLOCKED} thief.buy@B=20")
-        assert close(event) == (35, {Risk.CLOCKS: 20})
+        assert close(event) == (55, {})
 
 
 def test_later_report_counts_even_after_the_clock_was_set():
@@ -180,7 +169,7 @@ def test_later_report_counts_even_after_the_clock_was_set():
         report_clock(bar, OFF_S, key_id(event.venue.office.certificate.log_key))
         set_clock(bar, 0)
         report_clock(bar, 0)
-        assert close(event) == (40, {Risk.CLOCKS: 20})
+        assert close(event) == (60, {})
 
 
 def test_report_before_the_clock_was_set_does_not_doubt_later_taps():
@@ -197,14 +186,14 @@ def test_managers_clock_is_ahead():
         set_clock(event.venue.office, 1000 * HOUR_S)
         report_clock(event.venue.office, -HOUR_S)
         play(event, f"{BLOCKED} thief.buy@B=20")
-        assert close(event) == (40, {Risk.CLOCKS: 20})
+        assert close(event) == (60, {})
 
 
 def test_replacing_tills_clock_is_ahead():
     with after("top_up=60 partition@B") as event:
         set_clock(event.devices[0], 1000 * HOUR_S)
         play(event, f"{REPLACED} thief.buy@B=20 buy@C=5")
-        assert close(event) == (35, {Risk.CLOCKS: 20})
+        assert close(event) == (55, {})
 
 
 def test_venue_bears_the_owners_purchase_before_a_slow_tills_replacement():
@@ -218,9 +207,7 @@ def test_owners_top_up_at_a_fast_clock_does_not_silently_pay_for_a_finder():
     with after("top_up=30 partition@C") as event:
         set_clock(event.devices[0], 1000 * HOUR_S)
         play(event, f"top_up=30 {BLOCKED} thief.buy@C=20")
-        assert close(event) == (40, {Risk.CLOCKS: 20})
-        sign(event, "finder")
-        assert outcome(event) == (60, {})
+        assert close(event) == (60, {})
 
 
 def close_first_night(event):
@@ -236,7 +223,7 @@ def test_nights_number_shows_a_stopped_clock(loss):
         for station in event.devices:
             station.open_night()
         play(event, f"{loss} thief.buy@B=20")
-        assert close(event) == (40, {Risk.CLOCKS: 20})
+        assert close(event) == (60, {})
 
 
 @pytest.mark.parametrize(("off_s", "restart"), [(0, ""), (5 * HOUR_S, "restart@B")], ids=["stays on", "short break"])
@@ -280,7 +267,7 @@ def test_every_registers_clock_stands_still(losses, on_s, is_archived):
             station.restart()
             station.open_night()
         play(event, f"{losses[1]} thief.buy@B=20")
-        assert close(event) == (40, {Risk.CLOCKS: 20})
+        assert close(event) == (60, {})
 
 
 def test_replacement_in_an_earlier_night_than_the_purchase():
@@ -292,7 +279,7 @@ def test_replacement_in_an_earlier_night_than_the_purchase():
         set_clock(bar, -1000 * HOUR_S)
         bar.open_night()
         play(event, "thief.buy@B=20")
-        assert close(event) == (40, {Risk.CLOCKS: 20})
+        assert close(event) == (60, {})
 
 
 def test_breakfast_stall_with_a_right_clock_and_a_late_archive():
@@ -351,7 +338,7 @@ def test_small_contradiction_after_a_power_cut_may_hide_a_large_error():
         event.venue.wait(3 * HOUR_S)
         set_clock(event.devices[1], -3500 * HOUR_S)
         play(event, f"restart@B {BLOCKED} thief.buy@B=20 Bob.buy@B=5")
-        assert close(event) == (35, {Risk.CLOCKS: 20})
+        assert close(event) == (55, {})
 
 
 PHONE, OTHER_PHONE = b"phone 01", b"phone 02"
@@ -381,7 +368,7 @@ def test_peers_cannot_outvote_a_phone_after_a_power_cut():
     with after("top_up=60 buy@B=5 stop_clock_unobserved@B") as event:
         report_clocks(event.devices[1], {PHONE: OFF_S, **PEERS})
         play(event, f"{BLOCKED} thief.buy@B=20")
-        assert close(event) == (35, {Risk.CLOCKS: 20})
+        assert close(event) == (55, {})
 
 
 def test_report_stands_if_the_clock_may_have_been_set_before_the_next():
@@ -393,7 +380,7 @@ def test_report_stands_if_the_clock_may_have_been_set_before_the_next():
         play(event, f"{BLOCKED} thief.buy@B=20")
         set_clock(bar, 0)
         report_clock(bar, 0)
-        assert close(event) == (40, {Risk.CLOCKS: 20})
+        assert close(event) == (60, {})
 
 
 def test_right_clocks_cost_no_telemetry_and_no_other_guests_accounts(monkeypatch):
@@ -403,7 +390,7 @@ def test_right_clocks_cost_no_telemetry_and_no_other_guests_accounts(monkeypatch
         office, cards = event.office, event.office.views.cards
         monkeypatch.setattr(office, "batches", batches := Mock(wraps=office.batches))
         monkeypatch.setattr(cards, "account", account := Mock(wraps=cards.account))
-        assert not list(find_misdated_spending(office))
+        assert not any(HeldCases(office).doubts(next(iter(event.counters.cards.values()))))
         assert {office.geneses[call.args[0]].lane for call in batches.call_args_list} == {Lane.MONEY}
         assert len({call.args[0] for call in account.call_args_list}) == 1
 
@@ -441,12 +428,3 @@ def test_fast_clock_does_not_make_a_lost_till_count_as_found(ahead_s, opens_alon
         play(event, "Bob.top_up@B=50 lose@B write_off")
         closing.gather(event)
         assert read_journal(event.office).unknown_amounts[Unsynced.TOP_UPS] == [event.devices[1].certificate]
-
-
-def test_closing_step_leads_to_the_row_although_there_is_nothing_to_sign(tmp_path):
-    with after(STORIES["block"][0]) as event:
-        closing.gather(event)
-        report = night_report(event.office, event.venue.office.process.wall_ms())
-        state = ClosingState(tmp_path, event.office, report, lambda: read_journal(event.office))
-        step = closing_steps(state)["settle"]
-    assert step.status is Status.CHECK and "EUR 20.00" in step.text

@@ -1,4 +1,4 @@
-"""A block protects its owner at the closing, and gains a cheat nothing that a replacement does not.
+"""A block protects its owner at the closing, and gains a cheat no more than the cap.
 
 The cap on reimbursements is 30.00 here.
 """
@@ -38,16 +38,17 @@ STORIES = {
         0,
     ),
     "above the cap": (f"{LOST} thief.buy@B=50", 40, 30, 20),
-    "cash": (f"{LOST} thief.buy@B=10 thief.pay_out@B", 10, 10, 50),
-    "only cash": (f"{LOST} thief.pay_out@B", 0, 0, 60),
-    "cash before the replacement": (f"{LOST} thief.pay_out@B ask_at_till", 0, 0, 60),
-    "cash after the replacement": (f"{LOST} thief.buy@B=10 ask_at_till thief.pay_out@B", 10, 10, 50),
+    "cash": (f"{LOST} thief.buy@B=10 thief.pay_out@B", 30, 30, 30),
+    "only cash": (f"{LOST} thief.pay_out@B", 30, 30, 30),
+    "cash within the cap": ("top_up=25 partition@B lose_wristband report_loss thief.pay_out@B", 25, 25, 0),
+    "cash before the replacement": (f"{LOST} thief.pay_out@B ask_at_till", 30, 30, 30),
+    "cash after the replacement": (f"{LOST} thief.buy@B=10 ask_at_till thief.pay_out@B", 30, 30, 30),
     "top-up offsets purchases": (f"{LOST} thief.top_up@B=10 thief.buy@B=25", 60, 15, 0),
     "voided": (f"{OWN} buy@B=25 void_sale@B", 60, 0, 0),
     "unblocked": (f"{LOST} thief.buy@B=20 hand_in", 40, 0, 0),
     "blocked again": (f"{LOST} thief.buy@B=20 hand_in lose_wristband report_loss", 40, 0, 0),
     "inherited block": (f"{LOST} ask_at_till@B buy@B=20", 60, 20, 0),
-    "clone before the block": ("top_up=60 partition@B partition@C copy thief.buy@C=25 report_loss buy@B=5", 30, 0, 30),
+    "clone before the block": ("top_up=60 partition@B partition@C copy thief.buy@C=25 report_loss buy@B=5", 55, 25, 5),
     "torn top-up before the loss": (
         "top_up=60 top_up=30#4!bc partition@B lose_wristband report_loss thief.buy@B=10 connect_all ask_at_till",
         90,
@@ -60,7 +61,13 @@ STORIES = {
         20,
         0,
     ),
-    "own wristband": (f"{OWN} buy@B=20 pay_out@B", 20, 20, 40),
+    "own wristband": (f"{OWN} buy@B=20 pay_out@B", 30, 30, 30),
+    "no replacement renews the cap": (
+        f"{OWN} buy@B=20 connect_all lose_wristband ask_at_till partition@B report_loss buy@B=20",
+        50,
+        30,
+        10,
+    ),
 }
 
 
@@ -89,9 +96,9 @@ def test_story_passes_the_people_check(name, manager):
 
 
 @pytest.mark.parametrize("ending", ["", "ask_at_till"], ids=["kept", "replaced"])
-@pytest.mark.parametrize(("choice", "paid"), [("with-cash", 20), ("guest", 0)])
+@pytest.mark.parametrize(("choice", "paid"), [("above-cap", 50), ("guest", 0)])
 def test_manager_can_change_the_outcome(ending, choice, paid):
-    with after(f"top_up=20 partition@B lose_wristband report_loss thief.buy@B=5 thief.pay_out@B {ending}") as event:
+    with after(f"top_up=50 partition@B lose_wristband report_loss thief.buy@B=5 thief.pay_out@B {ending}") as event:
         plan, paid_minor = close(event, choice)
         assert plan.outcomes[0].topic == Topic.BLOCK
         assert (paid_minor, plan.cost_minor) == (100 * paid, 100 * paid)
@@ -100,7 +107,7 @@ def test_manager_can_change_the_outcome(ending, choice, paid):
 def test_summary_names_the_cash_that_the_owner_bears():
     with after(f"{LOST} thief.buy@B=10 thief.pay_out@B connect_all end_event confirm_outcomes") as event:
         risks = read_journal(event.office, event.claims).risks
-        assert {risk: minor for risk, minor in risks.items() if minor} == {Risk.BLOCKS: 50_00}
+        assert {risk: minor for risk, minor in risks.items() if minor} == {Risk.UNREIMBURSED: 30_00}
 
 
 @pytest.mark.parametrize("ending", ["", "ask_at_till"], ids=["kept", "replaced"])
@@ -128,7 +135,7 @@ def test_managers_charge_stands():
 def test_suggested_charge_does_not_take_a_finders_purchase_from_the_owner():
     with after(f"{LOST} thief.buy@B=20 ask_at_till connect_all") as event:
         arguments = HeldCases(event.office), next(iter(event.counters.cards.values())), event_config(event.office.views)
-        with pytest.raises(CannotResolve, match="after it was blocked"):
+        with pytest.raises(CannotResolve, match="after its loss was reported"):
             draft_charge(*arguments)
 
 

@@ -44,12 +44,14 @@ _COMMANDS: Final = {
 
 @click.command()
 @click.option("--not-stolen", metavar="NAME", multiple=True, help="A revoked device that was in honest hands.")
-@click.option("--clones", type=click.Choice(["reimburse", "refuse"]), help="What clones spent [default: decide later].")
+@click.option(
+    "--clones", type=click.Choice(CLONE_ANSWERS), default="reimburse", show_default=True, help="What clones spent."
+)
 @click.option("--change", metavar="ID=OUTCOME", multiple=True, help="Another outcome for one row of the preview.")
 @signing_options
 def finish(
     not_stolen: tuple[str, ...],
-    clones: str | None,
+    clones: str,
     change: tuple[str, ...],
     venue: Path,
     *,
@@ -66,14 +68,14 @@ def finish(
     \b
     Examples:
       tapmesh night finish --dry-run --venue ./event
-      tapmesh night finish --not-stolen "Bar B" --clones reimburse --venue ./event
+      tapmesh night finish --not-stolen "Bar B" --clones refuse --venue ./event
     """
     if not all("=" in text for text in change):
         raise click.UsageError("--change takes ID=OUTCOME, as the preview shows it; nothing was signed")
     devices = resolve_devices(open_authority(venue / AUTHORITY_DIRECTORY), venue, not_stolen)
     answers = Answers(
         not_stolen={device.serial for device in devices},
-        clones=CLONE_ANSWERS[clones or "later"],
+        clones=CLONE_ANSWERS[clones],
         changes=dict(text.split("=", 1) for text in change),
     )
 

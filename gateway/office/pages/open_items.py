@@ -65,6 +65,6 @@ def _read_answers(form: Submission) -> Answers:
     cleared = (serial for serial, answer in with_prefix("stolen-").items() if answer == "no")
     return Answers(
         not_stolen={int(serial) for serial in cleared if serial.isdecimal()},
-        clones=CLONE_ANSWERS.get(form.answers.get("clones", [""])[0], Choice.DEFER),
+        clones=CLONE_ANSWERS.get(form.answers.get("clones", [""])[0], Choice.REIMBURSE),
         changes=with_prefix("row-"),
     )

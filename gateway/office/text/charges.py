@@ -8,9 +8,9 @@ from mesh.payments.formatting.labels import format_time
 from mesh.payments.formatting.table import format_table
 from mesh.payments.views.wristbands.cases import CaseSource
 from mesh.payments.views.wristbands.charges import ChargeDraft, awaits_unblock
-from mesh.payments.views.wristbands.late_cash import assess_late_cash
+from mesh.payments.views.wristbands.late_cash import cash_above_cap_minor
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.replacements import assess_replaced
+from mesh.payments.views.wristbands.replacements import assess_replaced, guests_cap_minor
 
 
 def replacement_fields(source: CaseSource, card: bytes) -> dict[str, Any] | None:
@@ -48,17 +48,13 @@ def replacement_fields(source: CaseSource, card: bytes) -> dict[str, Any] | None
 
 
 def with_late_cash(source: CaseSource, fields: dict[str, Any]) -> dict[str, Any]:
-    """Suggest what the page's standard answer charges. Unlike the command's, it includes later cash payouts."""
-    cards = source.wristband_source().cards
+    """Suggest what the page's standard answer charges. Unlike the command's, it includes cash above the cap."""
+    cards, config = source.wristband_source().cards, source.document()
     replaced = assess_replaced(cards, bytes.fromhex(fields["card"]))
-    assert replaced is not None
-    cash = assess_late_cash(cards, replaced)
-    purchases = [
-        {**listed, "is_own": purchase.is_own or purchase.record in cash.records}
-        for listed, purchase in zip(fields["purchases"], replaced.purchases, strict=True)
-    ]
-    suggested_minor = min(replaced.maximum_minor, replaced.suggested_minor + cash.due_minor)
-    return {**fields, "purchases": purchases, "suggested_minor": suggested_minor, "has_late_cash": bool(cash.records)}
+    assert replaced is not None and config is not None
+    cash_minor = cash_above_cap_minor(replaced, guests_cap_minor(cards, replaced.card, config.caps.copy_minor))
+    suggested_minor = min(replaced.maximum_minor, replaced.suggested_minor + cash_minor)
+    return {**fields, "suggested_minor": suggested_minor, "cash_above_cap_minor": cash_minor}
 
 
 def replacement_rows(fields: dict[str, Any], money: Callable[[int], str]) -> list[tuple[str, str, str, str]]:
@@ -87,7 +83,7 @@ def replacement_rows(fields: dict[str, Any], money: Callable[[int], str]) -> lis
 
 def replacement_lines(fields: dict[str, Any], money: Callable[[int], str]) -> Iterator[str]:
     if fields.get("is_used_after_block"):  # Until that is decided, the suggestion includes a finder's purchases.
-        yield f"Wristband {fields['wristband']} was used after it was blocked as lost, perhaps by a finder."
+        yield f"Wristband {fields['wristband']} may have been used by a finder before it was replaced."
         yield "Decide that before any charge, on the office's Cases page or with 'tapmesh night finish'."
         return
     yield f"What the till did not know when it replaced wristband {fields['wristband']}:"

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from gateway.settlement.journal.text import item_fields
 from mesh.core.text import format_count
-from mesh.office.closing.outcome import Answers, Outcome
+from mesh.office.closing.outcome import CLONE_ANSWERS, Answers, Outcome
 from mesh.office.closing.plan import ClosingPlan
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.questions import Choice
@@ -41,9 +41,10 @@ def preview_lines(plan: ClosingPlan, answers: Answers) -> Iterator[str]:
     for device in plan.revoked:
         if device.serial not in answers.not_stolen:
             yield f"{device.name} counts as stolen. If it was not, add --not-stolen '{device.fingerprint}'."
-    if plan.clones_minor and answers.clones is Choice.DEFER:
-        cost = money(plan.clones_minor)
-        yield f"Reimbursing cloned or lost wristbands would cost {cost}. Add --clones reimburse or --clones refuse."
+    if plan.clones_minor:
+        others = " or ".join(f"--clones {name}" for name, choice in CLONE_ANSWERS.items() if choice != answers.clones)
+        verb = "costs" if answers.clones is Choice.REIMBURSE else "would cost"
+        yield f"Reimbursing cloned or lost wristbands {verb} {money(plan.clones_minor)}. Otherwise: {others}."
     yield from plan.notes
 
 

@@ -12,6 +12,7 @@ from mesh.core.kinds import Kind
 from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.register.sales import product_names
 from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.use_after_block import NO_DOUBTS, Doubts
 from mesh.payments.views.wristbands.witnesses import WristbandSource
 
 
@@ -36,6 +37,9 @@ class LedgerCases:
 
     def blocked_ms(self, card: bytes) -> None:
         """No balance depends on a block, and the ledger drafts no decisions."""
+
+    def doubts(self, card: bytes) -> Doubts:
+        return NO_DOUBTS
 
     def genesis(self, log: int) -> Genesis:
         return self._geneses[log]

@@ -4,16 +4,16 @@ Each row is a question of the case page with its preselected answer, so both way
 say who held a wristband, so the answers follow what the venue was told, and when:
 
 * Until a block or a replacement, spending is the guest's.
-* After it, the venue bears purchases. The guest bears cash, which is named as a risk.
-* Of a clone's histories, none is known to be the guest's. What is left after all of them is paid, and one further
-  decision reimburses the rest or refuses to.
+* After it, or if a clock leaves that in doubt, the venue bears it up to the cap on copies.
+* Of a clone's histories, none is known to be the guest's. All but the cheapest are reimbursed, up to that cap.
 
 Suppose that a guest with 100.00 buys for 20.00 at a bar that is offline, and loses the wristband. A till moves 100.00
-to a new one, and a finder then buys for 30.00 and takes 50.00 in cash. The row charges the new wristband 70.00. It
-costs the venue 30.00, and may cost 50.00 more.
+to a new one, and a finder then buys for 30.00 and takes 50.00 in cash. The row charges the new wristband 20.00, and
+costs the venue 80.00. Under a cap of 60.00, it charges 40.00.
 """
 
 import hashlib
+from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final
@@ -31,17 +31,18 @@ from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.payable import Hold
-from mesh.payments.views.wristbands.answers import draft_answer
+from mesh.payments.views.wristbands.answers import draft_answer, refused_clones, unreimbursed_clones
 from mesh.payments.views.wristbands.cases import Branch
 from mesh.payments.views.wristbands.charges import ChargeDraft
+from mesh.payments.views.wristbands.hidden_clones import find_hidden_forks
 from mesh.payments.views.wristbands.late_cash import cash_in_charge_minor, charged_cash_minor
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
 from mesh.payments.views.wristbands.reimbursements import gross_debit
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
-from mesh.payments.views.wristbands.replacements import paid_again, replacements, with_successors
+from mesh.payments.views.wristbands.replacements import guests_cap_minor, paid_again, replacements, with_successors
 from mesh.payments.views.wristbands.resolution import CannotResolve
-from mesh.payments.views.wristbands.use_after_block import UseAfterBlock, unreimbursed_after_block_minor
+from mesh.payments.views.wristbands.use_after_block import UseAfterBlock, unreimbursed_minor
 from mesh.progress import track
 
 _DISPUTED: Final = _("Wristbands with disputed purchases")
@@ -60,18 +61,27 @@ def case_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> I
     cards = holdings.views.cards
     drafter = _CaseDrafter(holdings, answers)
     # A charge passes along a guest's wristbands, so the oldest comes first.
-    in_doubt = {*cards.case_candidates(), *holdings.views.blocks.all_blocked(cards)} if only is None else only
+    in_doubt = _wristbands_in_doubt(holdings) if only is None else only
     candidates = sorted(in_doubt, key=lambda card: (len(cards.predecessors(card)), card))
     for card in track(candidates, "Checking cases"):
         yield from drafter.undo_repeated_reissue(card)
         yield from drafter.answer_questions(card)
 
 
-def unreimbursed_after_blocks(holdings: Holdings) -> dict[bytes, int]:
-    """Return what the owner of each blocked wristband still bears of the spending since."""
+def unreimbursed_spending(holdings: Holdings) -> Counter[bytes]:
+    """Return what each wristband's owner bears of the spending that may have been somebody else's."""
+    cards, source = holdings.views.cards, HeldCases(holdings)
+    amounts_minor = {
+        card: unreimbursed_minor(cards, card, source.blocked_ms(card), source.doubts(card))
+        for card in _wristbands_in_doubt(holdings)
+    }
+    return Counter(amounts_minor) | Counter(refused_clones(source))
+
+
+def _wristbands_in_doubt(holdings: Holdings) -> set[bytes]:
     cards = holdings.views.cards
-    blocked = holdings.views.blocks.all_blocked(cards)
-    return {card: unreimbursed_after_block_minor(cards, card, blocked_ms) for card, blocked_ms in blocked.items()}
+    copied = (card for card in cards.sightings.cards() if find_hidden_forks(cards, card))
+    return {*cards.case_candidates(), *holdings.views.blocks.all_blocked(cards), *copied}
 
 
 class _CaseDrafter:
@@ -107,22 +117,25 @@ class _CaseDrafter:
         if added_minor <= 0:
             return row
         amount = self._config.currency.format(added_minor)
-        note = _(
-            "The guest is charged {amount} for a cash payout after the replacement, which may have been a finder's."
-        )
+        note = _("The guest bears {amount} of a cash payout that may have been a finder's.")
         return replace(row, detail=sentences(row.detail, note.format(amount=amount)))
 
     def _next_question(self, card: bytes, asked: set[str]) -> Question | None:
         for question in questions_of(self._source, card):
-            is_decided_now = question.is_deferred and self._choose(question) != Choice.DEFER
-            if question.id not in asked and (question.is_open or is_decided_now):
+            if question.id not in asked and (question.is_open or self._is_decided_now(question)):
                 return question
         return None
 
+    def _is_decided_now(self, question: Question) -> bool:
+        """A deferred case that would reimburse nothing needs no further decision."""
+        if not question.is_deferred or (choice := self._choose(question)) == Choice.DEFER:
+            return False
+        return choice != Choice.REIMBURSE or bool(unreimbursed_clones(self._source, [question.card]))
+
     def _choose(self, question: Question) -> str:
         choice = question.standard
-        if choice == Choice.DEFER:
-            choice = self._answers.clones
+        if question.topic is Topic.CLONE and choice != Choice.GUEST and self._answers.clones != Choice.REIMBURSE:
+            choice = self._answers.clones if self._answers.clones in question.options else OPEN
         return self._answers.changes.get(question.id, choice)
 
     def _describe(self, question: Question) -> Outcome:
@@ -130,7 +143,7 @@ class _CaseDrafter:
         money = self._config.currency.format
         detail: str = _("Its balance changed after it was replaced.")
         if question.use is not None:
-            detail = self._describe_block(question.use)
+            detail = self._describe_doubt(question, question.use)
         elif question.case is not None:
             branches = (_describe_use(branch, money) for branch in question.case.branches)
             detail = with_full_stop(join("; ", branches))
@@ -146,15 +159,16 @@ class _CaseDrafter:
             explains=_CASE_HOLDS,
         )
 
-    def _describe_block(self, use: UseAfterBlock) -> str:
+    def _describe_doubt(self, question: Question, use: UseAfterBlock) -> str:
         money = self._config.currency.format
         registers = sorted({self._source.genesis(tap.log).certificate.name for tap in use.undecided})
         places = format_list(registers, _REGISTERS_SHOWN)
-        spent = _("{amount} was spent at {places} after it was blocked as lost.")
+        cap_minor = guests_cap_minor(self._cards, question.card, self._config.caps.copy_minor)
         return sentences(
-            spent.format(amount=money(gross_debit(use.undecided)), places=places),
+            question.doubt,
+            _("{amount} was spent at {places}.").format(amount=money(gross_debit(use.undecided)), places=places),
             _("That includes {amount} in cash.").format(amount=money(use.cash_minor)) if use.cash_minor else "",
-            _("At most {amount} is reimbursed.").format(amount=money(self._config.caps.copy_minor)),
+            _("The cap is {amount}.").format(amount=money(cap_minor)),
         )
 
     def undo_repeated_reissue(self, card: bytes) -> Iterator[Outcome]:

@@ -6,9 +6,9 @@ that decision right, the item stays on the list with its *risk*: what the organi
 Risks follow from the signed entries alone. The preview folds its entries first and then reads this list, so it states
 exactly what Summary will, but for a lost till's surplus, which only the journal can work out.
 
-Suppose that a stolen till topped up 50.00, and that a finder took 20.00 in cash from a blocked wristband. The defaults
-reject the top-up and do not reimburse the cash. Both guests may be honest, so two items remain, and the preview and
-Summary both name 70.00.
+Suppose that a stolen till topped up 50.00, and that a finder spent 20.00 more than the cap with a blocked wristband.
+The defaults reject the top-up and do not reimburse that 20.00. Both guests may be honest, so two items remain, and the
+preview and Summary both name 70.00.
 """
 
 from collections import Counter
@@ -20,8 +20,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.messages import _, sentences
-from mesh.office.closing.cases import unreimbursed_after_blocks
-from mesh.office.closing.clocks import clock_row_id
+from mesh.office.closing.cases import unreimbursed_spending
 from mesh.office.closing.held_balances import reservation_id
 from mesh.office.closing.outcome import Scope
 from mesh.office.closing.untrusted_sales import withheld_sales
@@ -40,31 +39,25 @@ from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.drawers import counted_late_minor
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.lost_devices import lost_devices
-from mesh.payments.views.night.misdated_spending import find_misdated_repeats, find_misdated_spending
+from mesh.payments.views.night.misdated_spending import find_misdated_repeats
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.report import Problem
 from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats, is_credit_withdrawn_since
 from mesh.payments.views.workplaces import adjusted_bar
 from mesh.payments.views.wristbands.adjustments import adjustment_id
-from mesh.payments.views.wristbands.answers import refused_clones, unreimbursed_clones
-from mesh.payments.views.wristbands.hidden_clones import hidden_clones
-from mesh.payments.views.wristbands.late_cash import charged_cash_minor
+from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.untrusted_reissues import LeftBehind, find_left_behind
 
 
 class Risk(StrEnum):
     CLONES = "clones"
-    REFUSED = "refused"
-    HIDDEN_CLONES = "hidden_clones"
+    UNREIMBURSED = "unreimbursed"
     REPLACEMENTS = "replacements"
     ALLOWANCES = "allowances"
     TICKETS = "tickets"
     UNVERIFIED = "unverified"
     SURPLUS = "surplus"
-    CASH_PAYOUTS = "cash_payouts"
-    BLOCKS = "blocks"
-    CLOCKS = "clocks"
     REPEATS = "repeats"
     REJECTED = "rejected"
     GUESSED = "guessed"
@@ -79,16 +72,12 @@ class Risk(StrEnum):
 
 RISK_LABELS: Final = {
     Risk.CLONES: "Cloned or lost wristbands, not reimbursed",
-    Risk.REFUSED: "Cloned or lost wristbands that you refused to reimburse, if somebody else spent it",
-    Risk.HIDDEN_CLONES: "Purchases with cloned wristbands that have no case, if the clone made them",
+    Risk.UNREIMBURSED: "Spent with lost or cloned wristbands and not reimbursed, if somebody else spent it",
     Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
     Risk.ALLOWANCES: "Lost tills' top-ups, if crew allowances or replacements",
     Risk.TICKETS: "Credit from unknown tickets, if the shop cancelled them",
     Risk.UNVERIFIED: "Accepted top-ups that no count covers, if nobody paid for them",
     Risk.SURPLUS: "Surplus, if guests paid it for top-ups that a lost till never synced",
-    Risk.CASH_PAYOUTS: "Cash payouts charged to replacements, if a finder took them",
-    Risk.BLOCKS: "Spent after a block and not reimbursed, if a finder spent it",
-    Risk.CLOCKS: "Spent with lost wristbands while a clock was wrong, if a finder spent it",
     Risk.REPEATS: "Corrections that match a tap from a wrong clock, if they were for that tap",
     Risk.REJECTED: "Rejected taps, if real; the result already omits your own sales among them",
     Risk.GUESSED: "Sales, refunds and payouts whose seller or kind is a guess",
@@ -165,18 +154,12 @@ def _adjusted(risk: Risk, adjustment: ManagerAdjustment, risk_minor: int) -> Ope
 
 def _wristband_risks(holdings: Holdings) -> Iterator[OpenItem]:
     """Yield what a guest bears, although somebody else may have spent it."""
-    cards = holdings.views.cards
     for risk, amounts_minor in (
         (Risk.CLONES, unreimbursed_clones(HeldCases(holdings))),
-        (Risk.REFUSED, refused_clones(HeldCases(holdings))),
-        (Risk.HIDDEN_CLONES, hidden_clones(cards, event_config(holdings.views).caps.copy_minor)),
-        (Risk.CASH_PAYOUTS, {card: charged_cash_minor(cards, card) for card in cards.case_candidates()}),
-        (Risk.BLOCKS, unreimbursed_after_blocks(holdings)),
+        (Risk.UNREIMBURSED, unreimbursed_spending(holdings)),
     ):
         for card, amount_minor in amounts_minor.items():
             yield _decided(risk, card, amount_minor)
-    for spending in find_misdated_spending(holdings):
-        yield _decided(Risk.CLOCKS, spending.card, spending.risk_minor, clock_row_id(spending.card))
 
 
 def _tap_risks(holdings: Holdings, decided: Iterable[tuple[UnpostedTaps, ManagerAdjustment]]) -> Iterator[OpenItem]:

@@ -24,7 +24,7 @@ class Answers:
 
     not_stolen: Collection[int] = ()
     """The serials of revoked devices that were in honest hands."""
-    clones: Choice = Choice.DEFER
+    clones: Choice = Choice.REIMBURSE
     """The answer for every cloned wristband whose row is not changed."""
     changes: Mapping[str, str] = field(default_factory=dict)
     """The chosen option of each changed row, by the row's id."""

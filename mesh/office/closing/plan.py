@@ -27,7 +27,6 @@ from mesh.errors import PeerError
 from mesh.messages import _, join, sentences
 from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.cases import case_outcomes
-from mesh.office.closing.clocks import clock_outcomes
 from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, ticket_outcomes
 from mesh.office.closing.interrupted_taps import interrupted_tap_outcomes
 from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, guest_items
@@ -153,14 +152,14 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
     reimbursed = unreimbursed_clones(HeldCases(holdings)) if answers.clones is Choice.REIMBURSE else {}
     planner = _Planner(holdings, answers)
     planner.draft(is_complete=not awaited)
-    if not awaited:
-        planner.add(clock_outcomes)  # Last, because it is about what the other rows leave to the guest.
     currency = event_config(views).currency
     warnings = [] if awaited else find_undecided(holdings, Wording(currency, max(holdings.last_ms.values()))).warnings
     items = find_open_items(holdings, warnings)
     outcomes, other_items = planner.finish(items)
     suspects = {serial for outcome in outcomes for serial in outcome.suspects}
     early = advise("Cases, interrupted taps and ticket credit are resolved later: ", join(". Also, ", awaited), ".")
+    # Posting missing taps can open further cases.
+    reimbursed = {row.card: max(0, row.guest_minor) for row in outcomes if row.chosen == Choice.REIMBURSE} | reimbursed
     clones: dict[str | None, int] = {wristband_number(card): minor for card, minor in reimbursed.items()}
     clones |= {item.wristband: item.risk_minor for item in items if item.risk is Risk.CLONES}
     notes: list[str] = [early] if awaited else []
@@ -181,9 +180,8 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
 def preview_guest(holdings: Holdings, card: bytes) -> GuestPreview | None:
     """Say what a wristband, its predecessors and its replacements would get if the event closed now.
 
-    This reads no other guest's account, except for the count of a drawer. So it omits the rows about wrong clocks,
-    which need whole telemetry logs, and by default sign nothing. It changes the snapshot and then restores it, so the
-    caller must hold that exclusively.
+    This reads no other guest's account, except for the count of a drawer and the evidence about clocks. It changes
+    the snapshot and then restores it, so the caller must hold that exclusively.
 
     Returns None if the event's rules allow no standard outcomes. Raises `CannotAdjust`.
     """

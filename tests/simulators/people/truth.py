@@ -62,8 +62,11 @@ class Wristband:
     is_signed: bool = True
     """False if its records have only a MAC, which every reader can compute."""
     is_copied: bool = False
+    is_reported: bool = False
     replaced_by: Wristband | None = None
     replaced_at: int | None = None
+    is_replaced_by_override: bool = False
+    """True if the till that replaced it could not ask the ledger."""
     is_disputed: bool = False
     """True once a till or manager has been asked to reimburse purchases made with it."""
     is_written_off: bool = False
@@ -72,6 +75,10 @@ class Wristband:
     @property
     def is_replaced(self) -> bool:
         return self.replaced_by is not None
+
+    @property
+    def newest(self) -> Wristband:
+        return self if self.replaced_by is None else self.replaced_by.newest
 
 
 @dataclass(slots=True, eq=False)
@@ -244,30 +251,11 @@ class Guest:
         disputed = (-total(deal for deal in self.thefts(band) if deal.is_disputed) for band in self.wristbands)
         return -total(deal for deal in self.deals if not deal.by_owner) - sum(min(cap, one) for one in disputed)
 
-    def bought_after_report(self, band: Wristband) -> int:
-        """Return what the holder of a blocked wristband bought, less the top-ups that were not paid out again."""
-        deals = [deal for deal in self.deals if deal.wristband is band and deal.is_after_report]
-        deals = [deal for deal in deals if deal not in self.allowances]  # Those are the owner's.
-        paid_in = max(0, total(deal for deal in deals if deal.flow is Flow.MONEY))
-        return max(0, -total(deal for deal in deals if deal.flow is Flow.GOODS) - paid_in)
-
-    def promised_by_blocks(self, cap: int) -> int:
-        """Return what the help desk's promise costs. It holds for whoever had the wristband, and never for cash."""
-        return sum(min(cap, self.bought_after_report(band)) for band in self.wristbands)
-
     def spent_of_forgeries(self) -> int:
         """Return the most that was spent of credits which a stolen till wrote to the guest's own wristband."""
         forged = [deal for deal in self.of(Flow.FORGERY) if deal.by_owner]
         later = (deal for deal in self.deals if deal.cents < 0 and any(deal.begun > fake.begun for fake in forged))
         return min(sum(deal.amount for deal in forged), -total(later))
-
-    def spent_by_finders(self) -> int:
-        """Return what was spent with replaced wristbands, afterwards or by taps that a manager has disputed."""
-        on_replaced = (deal for deal in self.deals if deal.cents < 0 and deal.wristband and deal.wristband.is_replaced)
-        return -total(deal for deal in on_replaced if deal.is_after_replacement or deal.is_disputed)
-
-    def payouts_after_replacement(self) -> list[Deal]:
-        return [deal for deal in self.of(Flow.MONEY) if deal.cents < 0 and deal.is_after_replacement]
 
     def overdrawn_by_friends(self, deals: Iterable[Deal]) -> int:
         """Return by how much these deals may have overdrawn one wristband, while another still has a balance."""

@@ -1,7 +1,7 @@
 """The double spends of the night report, with a problem for each case that needs a decision."""
 
 from collections.abc import Callable, Iterable
-from functools import cache
+from functools import cache, cached_property
 
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
@@ -10,15 +10,19 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.remedies import advise
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.misdated_spending import find_misdated
 from mesh.payments.views.night.remedies import Remedies
 from mesh.payments.views.night.report import Case, CaseTap, Problem, Severity
+from mesh.payments.views.night.unreliable_times import TimeEvidence
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.register.sales import product_names
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.cases import DoubleSpendCase, find_cases, read_entry
 from mesh.payments.views.wristbands.evidence import DoubleSpendProof
+from mesh.payments.views.wristbands.hidden_clones import find_hidden_forks
 from mesh.payments.views.wristbands.missing_writes import has_gaps, record_consumed
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.use_after_block import Doubts
 from mesh.payments.views.wristbands.witnesses import WristbandSource
 
 
@@ -58,6 +62,14 @@ class HeldCases:
 
     def blocked_ms(self, card: bytes) -> int | None:
         return self.holdings.views.blocks.blocked_ms(card, self._cards)
+
+    def doubts(self, card: bytes) -> Doubts:
+        misdated = find_misdated(self.holdings, self._times, card)
+        return misdated._replace(on_copies=find_hidden_forks(self._cards, card))
+
+    @cached_property
+    def _times(self) -> TimeEvidence:
+        return TimeEvidence(self.holdings)
 
     def _record_consumed(self, transaction: Transaction) -> bytes:
         if (tap := self._load_tap(transaction)) is None:

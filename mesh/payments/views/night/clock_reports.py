@@ -100,7 +100,7 @@ class ClockReports:
         return runs
 
     def _read_reports(self, log_id: bytes) -> Iterator[tuple[int, int, dict[bytes, int]]]:
-        """Those after a revocation's cutoff count too: a report changes no amount."""
+        """Those after a revocation's cutoff count too: they may be the only evidence, and the cap bounds a lie."""
         batches = self._holdings.batches(log_id, 1, self._holdings.held_seq(log_id))
         entries = [
             (seq, time_ms, kind, body) for batch in batches for _, _, seq, _, time_ms, kind, body in batch.fields

@@ -1,18 +1,16 @@
-"""Spending that a wristband's owner bears only because of an unreliable time (docs/spec/time.md).
+"""The taps of a lost wristband that are the owner's only by an unreliable time (docs/spec/time.md).
 
-The standard outcomes go by the registers' clocks, and stay as they are. This finds what the owner lacks if the clocks
-that the logs contradict were wrong in the worst way:
+If the logs contradict a clock, the standard outcomes assume the error that would cost the owner most:
 
-* A purchase or payout that is dated before the block or the replacement may have been a finder's, unless a later tap on
-  the chip is reliably before it, or the replacing till knew of it.
-* A top-up that is dated after it offsets a finder's purchases, but may have been the owner's.
+* A purchase or payout that is dated before the block or the replacement was a finder's, unless a later tap on the chip
+  is reliably before it, or the replacing till knew of it.
+* A top-up that is dated after it was the owner's, and does not offset a finder's purchases.
 
 Suppose that a guest tops up 70.00 at 17:00 and reports the loss at 18:00, and that a bar then sells for 40.00 "at
-03:10". The guest is owed 30.00, and the 40.00 is a risk until it is reimbursed.
+03:10". The guest is owed 70.00.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import SignOff
@@ -21,40 +19,17 @@ from mesh.payments.views.monitoring.closes import Signed
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.stale_adjustments import is_stale_correction, repeats_recovered_tap
 from mesh.payments.views.night.unreliable_times import Stamp, TimeEvidence
-from mesh.payments.views.wristbands.account import index_by_record_read, walk_branch
-from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.late_purchases import ancestry
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
-from mesh.payments.views.wristbands.reimbursements import gross_debit, net_debit
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import assess_replaced, replacements, with_predecessors
-from mesh.payments.views.wristbands.use_after_block import (
-    borne_by_owner_minor,
-    find_use_after_block,
-    moving_money,
-    unreimbursed_after_block_minor,
-)
+from mesh.payments.views.wristbands.use_after_block import Doubts, find_use_after_block, moving_money
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
-@dataclass(frozen=True, slots=True)
-class MisdatedSpending:
-    card: bytes
-    taps: tuple[Transaction, ...]
-    """The debits and top-ups whose times are in doubt."""
-    first: Transaction
-    """The tap from which on a finder would have cost the owner most."""
-    risk_minor: int
-    """What the owner then lacks, beyond the amounts that other risks name."""
-
-
-def find_misdated_spending(holdings: Holdings) -> Iterator[MisdatedSpending]:
-    """Examine only the wristbands that were blocked or replaced."""
-    cards = holdings.views.cards
-    evidence = TimeEvidence(holdings)
-    for card in sorted({*cards.case_candidates(), *holdings.views.blocks.all_blocked(cards)}):
-        if found := _LostWristband(holdings, evidence, card).assess():
-            yield found
+def find_misdated(holdings: Holdings, evidence: TimeEvidence, card: bytes) -> Doubts:
+    """Find nothing unless the wristband was blocked or replaced."""
+    return _LostWristband(holdings, evidence, card).assess()
 
 
 def find_misdated_repeats(holdings: Holdings) -> Iterator[ManagerAdjustment]:
@@ -80,31 +55,17 @@ class _LostWristband:
         self._writers = {tap.written: tap for tap in (*self._account.uncounted, *self._account.history)}
         self._taps = list(moving_money(self._account.counted))
 
-    def assess(self) -> MisdatedSpending | None:
-        cards, card = self._cards, self._card
-        uses = find_use_after_block(cards, card, self._blocked_ms)
+    def assess(self) -> Doubts:
+        uses = find_use_after_block(self._cards, self._card, self._blocked_ms)
         later = {tap for use in uses for tap in use.taps}
         cutoffs = list(self._find_cutoffs())
         maybe_later = set[Transaction]()
         for cutoff, earlier in cutoffs:
             for tap, stamp in self._taps_that_may_follow(cutoff, earlier):
                 (later if stamp.time_ms > cutoff.time_ms else maybe_later).add(tap)
-        debits = {tap for tap in maybe_later - later if tap.delta_minor < 0}
-        top_ups = {tap for tap in later if tap.operation in TOP_UPS and self._may_precede(tap, cutoffs)}
-
-        records = self._account.disputed.union(tap.written for tap in later | debits)
-        worst_minor = borne_by_owner_minor(self._account, records.difference(tap.written for tap in top_ups))
-        in_doubt_minor = gross_debit(debits) + sum(tap.amount_minor for tap in top_ups)
-        if not (worst_minor and in_doubt_minor):
-            return None
-        named_minor = unreimbursed_after_block_minor(cards, card, self._blocked_ms) + charged_cash_minor(cards, card)
-        risk_minor = min(in_doubt_minor, worst_minor - named_minor)
-        starts = sorted(tap for tap in later | debits if tap.delta_minor < 0)
-        if risk_minor <= 0 or not starts:
-            return None
-        children = index_by_record_read(self._account.history)
-        first = max(starts, key=lambda tap: net_debit(moving_money(walk_branch(tap, children))))
-        return MisdatedSpending(card, tuple(sorted(debits | top_ups)), first, risk_minor)
+        top_ups = (tap for tap in later if tap.operation in TOP_UPS and self._may_precede(tap, cutoffs))
+        debits = frozenset(tap for tap in maybe_later - later if tap.delta_minor < 0)
+        return Doubts(misdated=debits, owners_top_ups=frozenset(tap.written for tap in top_ups))
 
     def _find_cutoffs(self) -> Iterator[tuple[Stamp, set[bytes]]]:
         """Yield the times of the block and of the replacement, each with the records that certainly precede it."""

@@ -6,21 +6,24 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from mesh.core.kinds import Operation
+from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.account import Basis, WristbandAccount, index_by_record_read
 from mesh.payments.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, build_case, select_branch
 from mesh.payments.views.wristbands.charges import ChargeDraft, draft_transfers
-from mesh.payments.views.wristbands.late_cash import LateCash, assess_late_cash
+from mesh.payments.views.wristbands.late_cash import cash_above_cap_minor, unseen_cash_minor
 from mesh.payments.views.wristbands.late_purchases import ancestry
 from mesh.payments.views.wristbands.other_hands import choose_guest_branch
 from mesh.payments.views.wristbands.preview import preview_balance
 from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
 from mesh.payments.views.wristbands.reimbursements import reimbursable_minor
+from mesh.payments.views.wristbands.reissues import latest_review
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
-from mesh.payments.views.wristbands.replacements import assess_replaced
+from mesh.payments.views.wristbands.replacements import assess_replaced, guests_cap_minor
 from mesh.payments.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_closure, draft_decision
 from mesh.payments.views.wristbands.use_after_block import UseAfterBlock
+from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +43,7 @@ def draft_answer(source: CaseSource, question: Question, choice: str, config: Ve
     """Return what to sign for one of the question's options, or raise `CannotResolve`."""
     if choice not in question.options:
         raise CannotResolve(f"choose one of the answers for {question.id}: {', '.join(question.options)}")
+    config = _with_cap_for(source, question, choice, config)
     if question.case is None:
         decision = None
     elif question.use is not None:
@@ -49,6 +53,16 @@ def draft_answer(source: CaseSource, question: Question, choice: str, config: Ve
     else:
         decision = _decide_replacement(source, question.case, choice, config)
     return _add_charge(source, question, choice, decision, config)
+
+
+def _with_cap_for(source: CaseSource, question: Question, choice: str, config: VenueConfig) -> VenueConfig:
+    """An answer that is only a presumption shares one cap with the guest's other wristbands."""
+    cap_minor = config.caps.copy_minor
+    if choice == Choice.ABOVE_CAP:
+        cap_minor = AMOUNT_MINOR_MAX
+    elif choice in {Choice.BY_TIME, Choice.REIMBURSE, Choice.DEFER} or question.topic is Topic.DOUBLE_REISSUE:
+        cap_minor = guests_cap_minor(source.wristband_source().cards, question.card, cap_minor)
+    return replace(config, stated=replace(config.stated, copy_cap_minor=cap_minor))
 
 
 def unreimbursed_clones(source: CaseSource, only: Iterable[bytes] | None = None) -> dict[bytes, int]:
@@ -78,8 +92,11 @@ def _has_copies(account: WristbandAccount) -> bool:
 
 
 def _reimbursable_minor(source: CaseSource, card: bytes, config: VenueConfig, *, with_refused: bool) -> int:
-    standards = {Choice.DEFER, Choice.GUEST} if with_refused else {Choice.DEFER}
+    standards = {Choice.REIMBURSE, Choice.GUEST} if with_refused else {Choice.REIMBURSE}
     clones = [question for question in questions_of(source, card) if question.standard in standards]
+    if not clones:
+        return 0
+    config = _with_cap_for(source, clones[0], Choice.REIMBURSE, config)
     credit: DecisionDraft | None = None
     for listed in (question.case for question in clones if question.case is not None):
         # A credit may cover the cases within its branches, and uses up the cap.
@@ -99,7 +116,7 @@ def _decide_block(
     """Credit the finder's taps, and list the rest as the guest's. Earlier decisions about single taps stay."""
     named = case.account.disputed.intersection(tap.written for tap in use.taps)
     if choice != Choice.GUEST:
-        named |= use.finders_records(with_cash=choice == Choice.WITH_CASH)
+        named |= {tap.written for tap in use.taps} - use.decided - source.doubts(case.card).owners_top_ups
     selection = choose_guest_branch(source, case, use.taps[0], named)
     return draft_decision(source, case, CaseAction.CREDIT, selection.kept, config, selection.disputed)
 
@@ -118,11 +135,10 @@ def _decide_clone(source: CaseSource, case: DoubleSpendCase, choice: str, config
 
 
 def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: VenueConfig) -> DecisionDraft:
-    """Unless the guest's branch is known, take it to be the one with the history that bought least."""
+    """Unless the guest's branch is known, take it to be the one with the history that spent least."""
     if case.guest_branch is None and case.conflict.basis is not Basis.TAPS:
         return draft_closure(case, config, is_deferred=False)  # The double spend has dissolved.
-    payouts = {tap.written for tap in case.account.history if tap.operation == Operation.PAYOUT}
-    left_out = (payouts - case.account.disputed) | _known_own_taps(case.account)
+    left_out = _known_own_taps(case.account)
     replaced = assess_replaced(source.wristband_source().cards, case.card, case.account)
     late = () if replaced is None else replaced.purchases
     finders = case.account.disputed.union(purchase.record for purchase in late if not purchase.is_own)
@@ -132,13 +148,19 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
         histories = _possible_histories(case.account, branch, finders)
         return min(reimbursable_minor(case.account, [tap for tap in taps if tap.written in own]) for own in histories)
 
-    kept = case.guest_branch or min((branch for branch in case.branches if not branch.is_reissue), key=bought_minor)
+    copies = [branch for branch in case.branches if not branch.is_reissue]
+    kept = case.guest_branch or min(copies, key=lambda branch: (_may_be_torn(branch), bought_minor(branch)))
     records = frozenset(record for branch in case.branches for record in branch.records)
     with suppress(CannotResolve):
         credit = draft_decision(source, case, CaseAction.CREDIT, kept, config, records - left_out)
         if credit.account.balance_minor >= case.account.balance_minor:
             return credit
     return draft_closure(case, config, is_deferred=False)  # An earlier credit is larger.
+
+
+def _may_be_torn(branch: Branch) -> bool:
+    """A till commits an interrupted replacement. If no tap follows it, it may never have been on a chip."""
+    return [tap.transaction.operation for tap in branch.taps] == [Operation.REISSUE]
 
 
 def _possible_histories(account: WristbandAccount, branch: Branch, finders: frozenset[bytes]) -> list[set[bytes]]:
@@ -155,9 +177,8 @@ def _decide_replacement(
     """Return None if a charge alone resolves the case."""
     cards = source.wristband_source().cards
     replaced = assess_replaced(cards, case.card)
-    cash = assess_late_cash(cards, replaced)
     if case.is_double_reissue:
-        disputed = _finders_taps(case, replaced, cash) | {reissue.written for reissue in case.conflict.reissues}
+        disputed = _finders_taps(source, case, replaced) | {reissue.written for reissue in case.conflict.reissues}
         return draft_decision(source, case, CaseAction.UNBLOCK, select_branch(choice, case), config, disputed)
     reissue = next(branch for branch in case.branches if branch.is_reissue)
     if choice == Choice.FINDER and (replaced is None or replaced.netted_minor or _known_own_taps(case.account)):
@@ -165,23 +186,23 @@ def _decide_replacement(
     if replaced is None or (choice == Choice.GUEST and case.credited_minor):
         return draft_decision(source, case, CaseAction.WRITE_OFF, None, config)
     # Without a credit, a finder's purchases come out of a late top-up, or out of another case's reimbursement.
-    may_cost_guest = replaced.undecided_netted_minor > 0 or cash.netted_minor > 0 or len(case.account.conflicts) > 1
-    if choice == Choice.BY_TIME and may_cost_guest and (disputed := _finders_taps(case, replaced, cash)):
+    may_cost_guest = replaced.undecided_netted_minor > 0 or len(case.account.conflicts) > 1
+    if choice == Choice.BY_TIME and may_cost_guest and (disputed := _finders_taps(source, case, replaced)):
         return draft_decision(source, case, CaseAction.CREDIT, reissue, config, disputed)
     if replaced.rejected and case.resolution is None:
         return draft_closure(case, config, is_deferred=False)
     return None
 
 
-def _finders_taps(case: DoubleSpendCase, replaced: ReplacedAccount | None, cash: LateCash) -> frozenset[bytes]:
+def _finders_taps(source: CaseSource, case: DoubleSpendCase, replaced: ReplacedAccount | None) -> frozenset[bytes]:
     """Return the taps after the replacement, with top-ups: what those paid for has cost the guest nothing."""
     if replaced is None:
         return case.account.disputed
     taps = (tap for branch in case.branches if not branch.is_reissue for tap in branch.taps)
     later = (tap.transaction for tap in taps if (tap.time_ms or 0) >= replaced.replaced_ms)
     records = {tap.written for tap in later if not tap.voided}  # A void follows its sale.
-    if cash.unwaived_minor:
-        records -= cash.records
+    doubts = source.doubts(case.card)
+    records = (records - doubts.owners_top_ups) | {tap.written for tap in doubts.misdated}
     return case.account.disputed | (records - _known_own_taps(case.account) - replaced.accepted_purchases)
 
 
@@ -198,11 +219,9 @@ def _add_charge(
     replaced = assess_replaced(wristbands.cards, card, account)
     if replaced is None:
         return AnswerDraft(decision, None, {card: preview_balance(wristbands, card, {card: account})})
-    cash = assess_late_cash(wristbands.cards, replaced)
-    cash_before = assess_late_cash(wristbands.cards, assess_replaced(wristbands.cards, card))
-    cash_minor = min(cash.due_minor, cash_before.unwaived_minor)
+    cash_minor = cash_above_cap_minor(replaced, config.caps.copy_minor)
     if choice == Choice.FINDER:
-        if decision is None and (replaced.netted_minor or cash.netted_minor):
+        if decision is None and replaced.netted_minor:
             raise CannotResolve("a late credit pays for these purchases. Reimburse them in the old wristband's history")
         charge_minor = min(replaced.maximum_minor, replaced.due_minor(with_purchases=False))
     elif choice == Choice.GUEST and question.topic is Topic.REPLACEMENT:
@@ -212,13 +231,22 @@ def _add_charge(
         as_decided_before = replace(account, decisions=source.account(card).decisions)
         standard_minor = replace(replaced, account=as_decided_before).standard_minor
         without_cash_minor = min(standard_minor, replaced.suggested_minor)
+        cash_minor = min(cash_minor, _unwaived_cash_minor(wristbands.cards, card))
         charge_minor = max(standard_minor, min(replaced.maximum_minor, without_cash_minor + cash_minor))
     else:
-        if choice == Choice.BY_TIME:
-            cash_minor = cash.due_minor  # This answer replaces any waiver.
+        if choice != Choice.BY_TIME:  # That answer replaces any waiver.
+            cash_minor = min(cash_minor, _unwaived_cash_minor(wristbands.cards, card))
         charge_minor = min(replaced.maximum_minor, replaced.suggested_minor + cash_minor)
     accepted_minor = replaced.netted_minor
     if question.topic is not Topic.REPLACEMENT:
         accepted_minor -= replaced.undecided_netted_minor
     charge = draft_transfers(source, replaced, config.currency, charge_minor=charge_minor, netted_minor=accepted_minor)
     return AnswerDraft(decision, charge, charge.balances)
+
+
+def _unwaived_cash_minor(cards: Wristbands, card: bytes) -> int:
+    """Return the payouts that no manager has seen, and what an earlier charge took for the guest's."""
+    replaced = assess_replaced(cards, card)
+    assert replaced is not None
+    review = latest_review(replaced.account)
+    return unseen_cash_minor(replaced) + (0 if review is None else review.accepted_minor)

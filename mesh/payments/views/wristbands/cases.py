@@ -41,6 +41,7 @@ from mesh.payments.views.wristbands.reissues import conflicting_reissues, outgoi
 from mesh.payments.views.wristbands.replacements import assess_replaced
 from mesh.payments.views.wristbands.risk import Risk, assess_wristband
 from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
+from mesh.payments.views.wristbands.use_after_block import Doubts
 from mesh.payments.views.wristbands.witnesses import WristbandSource
 
 _ID_SUFFIX_DIGITS: Final = 8
@@ -81,6 +82,10 @@ class CaseSource(Protocol):
 
     def blocked_ms(self, card: bytes) -> int | None:
         """Return since when the wristband is blocked as lost. None if it is not, or if this source ignores blocks."""
+        ...
+
+    def doubts(self, card: bytes) -> Doubts:
+        """Return the other reasons to think that a tap was not the owner's, if this source has the evidence."""
         ...
 
     def genesis(self, log: int) -> Genesis: ...

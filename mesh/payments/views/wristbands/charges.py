@@ -63,7 +63,7 @@ def draft_charge(source: CaseSource, card: bytes, config: VenueConfig, amount_mi
         raise CannotResolve("this wristband was replaced twice. First unblock one of the replacements")
     if amount_minor is None and ask_about_block(source, card):
         raise CannotResolve(
-            "this wristband was used after it was blocked as lost, perhaps by a finder. Answer for those purchases "
+            "a finder may have used this wristband after its loss was reported. Answer for those purchases "
             "on its case page, or leave them to the closing. If they were the guest's, state the amount to charge"
         )
     charge_minor = _choose_charge_minor(replaced, amount_minor, config.currency)

@@ -1,49 +1,31 @@
-"""Cash that a wristband was paid after its replacement (spec/cases.md, "Standard outcomes")."""
+"""Cash that somebody else may have taken with a replaced wristband (spec/cases.md, "Standard outcomes").
 
-from dataclasses import dataclass
+The venue bears purchases after a replacement, which the offline limits bound. It bears cash as far as those purchases
+leave room under the cap on copies, because a guest could otherwise have any balance paid out twice. Under a cap of
+150.00, a finder's purchases of 30.00 leave room for 120.00: of a payout of 200.00, the replacement is charged 80.00.
+"""
 
 from mesh.core.kinds import Operation
-from mesh.payments.views.wristbands.reimbursements import net_debit
+from mesh.payments.views.wristbands.reimbursements import reimbursed_minor
 from mesh.payments.views.wristbands.reissues import latest_review
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
-@dataclass(frozen=True, slots=True)
-class LateCash:
-    records: frozenset[bytes] = frozenset()
-    """The undisputed payouts, and the top-ups after the replacement, which offset them."""
-    due_minor: int = 0
-    """The part that overdraws the old wristband."""
-    netted_minor: int = 0
-    """The part that a late credit has paid for."""
-    undecided_minor: int = 0
-    """The payouts that no manager has seen."""
-    unwaived_minor: int = 0
-    """Those, and what an earlier charge took for the guest's."""
+def cash_above_cap_minor(replaced: ReplacedAccount, cap_minor: int) -> int:
+    """Return the part of the overdraft that the standard outcome charges for later or disputed payouts."""
+    bought_minor = sum(one.amount_minor for one in replaced.purchases if not (one.is_own or one.is_payout))
+    overdraft_minor = replaced.shortfall_minor - replaced.own_shortfall_minor
+    cost_minor = reimbursed_minor(replaced.account) + overdraft_minor
+    return max(0, min(_cash_minor(replaced), overdraft_minor, cost_minor - max(cap_minor, bought_minor)))
 
 
-def assess_late_cash(cards: Wristbands, replaced: ReplacedAccount | None) -> LateCash:
-    if replaced is None:
-        return LateCash()
-    account = replaced.account
-    later = [purchase for purchase in replaced.purchases if not purchase.is_own]
-    payouts = {purchase.record for purchase in later if purchase.is_payout} - account.disputed
-    top_ups = (tap for tap in account.counted if tap.operation == Operation.TOP_UP)
-    offsets = {tap.written for tap in top_ups if cards.time_ms(replaced.card, tap) >= replaced.replaced_ms}
-    records = frozenset(payouts | offsets) - account.disputed
-    cash_minor = net_debit(tap for tap in account.counted if tap.written in records)
-    if cash_minor <= 0:
-        return LateCash()
-    bought_minor = sum(purchase.amount_minor for purchase in later if purchase.record not in payouts)
-    reimbursed_minor = sum(credit.amount_minor for credit in account.borne if not credit.is_top_up)
-    other_causes_minor = replaced.own_shortfall_minor + max(0, bought_minor - reimbursed_minor)
-    due_minor = max(0, min(cash_minor, replaced.shortfall_minor - other_causes_minor))
-    undecided_minor = sum(purchase.amount_minor for purchase in replaced.unseen_purchases if purchase.record in payouts)
-    review = latest_review(account)
-    accepted_minor = 0 if review is None else review.accepted_minor
-    return LateCash(records, due_minor, cash_minor - due_minor, undecided_minor, undecided_minor + accepted_minor)
+def unseen_cash_minor(replaced: ReplacedAccount) -> int:
+    """Return the payouts that no manager has decided about."""
+    return sum(
+        purchase.amount_minor for purchase in replaced.find_unseen_purchases(beyond_minor=0) if purchase.is_payout
+    )
 
 
 def charged_cash_minor(cards: Wristbands, card: bytes) -> int:
@@ -55,5 +37,19 @@ def charged_cash_minor(cards: Wristbands, card: bytes) -> int:
 
 
 def cash_in_charge_minor(cards: Wristbands, replaced: ReplacedAccount, charge_minor: int) -> int:
-    cash = assess_late_cash(cards, replaced)
-    return cash.netted_minor + min(cash.due_minor, max(0, charge_minor - replaced.suggested_minor))
+    """Later top-ups offset the spending: what they paid for has cost the guest nothing."""
+    account = replaced.account
+    top_ups = (tap for tap in account.counted if tap.operation == Operation.TOP_UP)
+    paid_in_minor = sum(
+        tap.amount_minor
+        for tap in top_ups
+        if tap.written in account.disputed or cards.time_ms(replaced.card, tap) >= replaced.replaced_ms
+    )
+    spent_minor = sum(purchase.amount_minor for purchase in replaced.purchases if not purchase.is_own)
+    overdraft_minor = replaced.shortfall_minor - max(charge_minor, replaced.own_shortfall_minor)
+    borne_minor = spent_minor - paid_in_minor - reimbursed_minor(account) - overdraft_minor
+    return max(0, min(borne_minor, _cash_minor(replaced)))
+
+
+def _cash_minor(replaced: ReplacedAccount) -> int:
+    return sum(purchase.amount_minor for purchase in replaced.purchases if purchase.is_payout and not purchase.is_own)

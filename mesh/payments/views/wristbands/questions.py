@@ -10,10 +10,11 @@ from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.cases import CaseSource, DoubleSpendCase, NoSuchCase, cases_of
 from mesh.payments.views.wristbands.decisions import unblocking_decisions
-from mesh.payments.views.wristbands.late_cash import assess_late_cash, charged_cash_minor
+from mesh.payments.views.wristbands.late_cash import cash_above_cap_minor, charged_cash_minor, unseen_cash_minor
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.other_hands import case_before
-from mesh.payments.views.wristbands.replacements import assess_replaced, replacements, with_successors
+from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
+from mesh.payments.views.wristbands.replacements import assess_replaced, guests_cap_minor, replacements, with_successors
 from mesh.payments.views.wristbands.use_after_block import UseAfterBlock, find_use_after_block
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
@@ -23,6 +24,7 @@ class Topic(StrEnum):
 
     DOUBLE_REISSUE = _("Wristbands that were replaced twice")
     BLOCK = _("Wristbands that were used after a block")
+    CLOCK = _("Lost wristbands that were used while a clock was wrong")
     REPLACEMENT = _("Replaced wristbands")
     CLONE = _("Cloned wristbands")
 
@@ -33,24 +35,29 @@ class Choice(StrEnum):
     BY_TIME = "by-time"
     GUEST = "guest"
     FINDER = "finder"
-    WITH_CASH = "with-cash"
+    ABOVE_CAP = "above-cap"
     DEFER = "defer"
     REIMBURSE = "reimburse"
 
 
-_BLOCK_OPTIONS: Final[dict[str, str]] = {
-    Choice.BY_TIME: _("A finder's since the block: reimburse the purchases, but no cash"),
-    Choice.WITH_CASH: "A finder's since the block: reimburse the cash payouts too",
+_DOUBTS: Final = {
+    Topic.BLOCK: _("It was used after it was blocked as lost."),
+    Topic.CLOCK: _("Clocks disagreed, so it may have been used after its loss was reported."),
+    Topic.CLONE: _("A register saw another copy of it."),
+}
+_USE_OPTIONS: Final[dict[str, str]] = {
+    Choice.BY_TIME: _("Someone else's: reimburse it up to the cap"),
+    Choice.ABOVE_CAP: "Someone else's: reimburse it in full, even above the cap",
     Choice.GUEST: "All the guest's: do not reimburse",
 }
 _REPLACEMENT_OPTIONS: Final[dict[str, str]] = {
-    Choice.BY_TIME: _("The guest's, except purchases after the replacement"),
+    Choice.BY_TIME: _("The guest's until the replacement, and then a finder's"),
     Choice.GUEST: "All the guest's: charge the replacement",
     Choice.FINDER: "All a finder's: the venue bears them",
 }
 _CLONE_OPTIONS: Final[dict[str, str]] = {
-    Choice.DEFER: _("Unknown: pay the undisputed balance, and decide the rest later"),
-    Choice.REIMBURSE: "Unknown: reimburse all but the cheapest history, without cash payouts",
+    Choice.REIMBURSE: _("Unknown: reimburse all but the cheapest history, up to the cap"),
+    Choice.DEFER: "Unknown: pay the undisputed balance, and decide the rest later",
     Choice.GUEST: _("All the guest's: do not reimburse"),
 }
 
@@ -65,7 +72,7 @@ class Question:
     """The label of each answer, by its name. The first is the standard one."""
     is_open: bool
     use: UseAfterBlock | None = None
-    """For `Topic.BLOCK`, the taps in question. Its `case` may exist only once the answer is signed."""
+    """The taps in question, if no double spend shows them. Its `case` may exist only once the answer is signed."""
 
     @property
     def id(self) -> str:
@@ -76,6 +83,11 @@ class Question:
         return next(iter(self.options))
 
     @property
+    def doubt(self) -> str:
+        """Why `use` may not have been the guest's."""
+        return _DOUBTS[self.topic]
+
+    @property
     def is_deferred(self) -> bool:
         return self.case is not None and self.case.is_deferred
 
@@ -84,8 +96,7 @@ def questions_of(source: CaseSource, card: bytes) -> list[Question]:
     """Return a wristband's questions, answered or not. A case comes before those within its branches."""
     cards = source.wristband_source().cards
     replaced = assess_replaced(cards, card)
-    has_undecided_cash = assess_late_cash(cards, replaced).undecided_minor > 0
-    needs_charge = replaced is not None and (replaced.needs_decision or has_undecided_cash)
+    needs_charge = replaced is not None and (replaced.needs_decision or _has_undecided_cash(source, replaced))
     cases = sorted(cases_of(source, card), key=lambda case: -sum(len(branch.records) for branch in case.branches))
     questions = [_ask_which_replacement(cards, case) for case in cases if case.is_double_reissue]
     if any(question.is_open for question in questions):
@@ -105,22 +116,32 @@ def questions_of(source: CaseSource, card: bytes) -> list[Question]:
     return questions
 
 
+def _has_undecided_cash(source: CaseSource, replaced: ReplacedAccount) -> bool:
+    if not unseen_cash_minor(replaced) or (config := source.document()) is None:
+        return False
+    cards = source.wristband_source().cards
+    return cash_above_cap_minor(replaced, guests_cap_minor(cards, replaced.card, config.caps.copy_minor)) > 0
+
+
 def ask_about_block(source: CaseSource, card: bytes) -> Question | None:
-    """Return the next question about spending after a block. Once it is answered, it is an ordinary case."""
+    """Return the next question about spending after a block, or in doubt. An answer makes it an ordinary case."""
     cards = source.wristband_source().cards
     if not rules_of(cards.rules()).has_adjustments:
         return None
-    for use in find_use_after_block(cards, card, source.blocked_ms(card)):
+    doubts = source.doubts(card)
+    for use in find_use_after_block(cards, card, source.blocked_ms(card), doubts):
         if not use.needs_answer:
             continue
-        options = {name: label for name, label in _BLOCK_OPTIONS.items() if use.cash_minor or name != Choice.WITH_CASH}
+        topic = Topic.CLOCK if doubts.misdated.intersection(use.undecided) else Topic.BLOCK
+        if use.taps[0] in doubts.on_copies:
+            topic = Topic.CLONE
         with suppress(NoSuchCase):
             case = case_before(source, card, use.taps[0])
             # A credit at this fork would also decide which copy or replacement is the guest's, which no block shows.
             # Nothing depends on that if the other history spent nothing, such as a torn top-up that a till completed.
             is_cloned = sum(branch.spent_minor > 0 for branch in case.branches if not branch.is_reissue) > 1
             if not (is_cloned or case.is_double_reissue):
-                return Question(Topic.BLOCK, card, case, options, is_open=True, use=use)
+                return Question(topic, card, case, _USE_OPTIONS, is_open=True, use=use)
     return None
 
 
@@ -148,7 +169,7 @@ def _ask_about_clone(case: DoubleSpendCase) -> Question:
         if not branch.is_reissue
     }
     if not case.conflict.is_clone:  # There is only one chip, and so no cheapest history to choose.
-        options[Choice.REIMBURSE] = "Someone else's: reimburse the disputed purchases, without cash payouts"
+        options[Choice.REIMBURSE] = _("Someone else's: reimburse it up to the cap")
     if case.is_refused:
         options = {Choice.GUEST: options[Choice.GUEST], **options}
     return Question(Topic.CLONE, case.card, case, options, is_open=case.resolution is None)

@@ -129,8 +129,8 @@ def apply_reimbursements(account: WristbandAccount, claims: Iterable[Reimburseme
         if taps := _decided_taps(account, body):
             paid.grant(signed, body.consumed, taps, claimed_minor=body.amount_minor, cap_minor=body.cap_minor)
     reimbursements = (*paid.granted, *credit_missing_top_ups(account))
-    reimbursed_minor = sum(credit.amount_minor for credit in reimbursements)
-    account = replace(account, balance_minor=account.balance_minor + reimbursed_minor, borne=reimbursements)
+    credited_minor = sum(credit.amount_minor for credit in reimbursements)
+    account = replace(account, balance_minor=account.balance_minor + credited_minor, borne=reimbursements)
     if not rules_of(account.rules).disputes_single_taps:
         return account
     account = disputes.record_disputes(account, till_disputes)
@@ -174,6 +174,11 @@ def preview_decision(
 def credits_for(account: WristbandAccount, consumed: bytes) -> list[Reimbursement]:
     """Return the credits of tills and managers for the double spend of the record `consumed`."""
     return [credit for credit in account.borne if credit.consumed == consumed and not credit.is_top_up]
+
+
+def reimbursed_minor(account: WristbandAccount) -> int:
+    """Return what tills and managers have credited for other people's spending."""
+    return sum(credit.amount_minor for credit in account.borne if not credit.is_top_up)
 
 
 def gross_debit(taps: Iterable[Transaction]) -> int:

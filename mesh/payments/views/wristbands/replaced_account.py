@@ -24,6 +24,7 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.decisions import is_decided
 from mesh.payments.views.wristbands.late_purchases import LatePurchase
+from mesh.payments.views.wristbands.reimbursements import reimbursed_minor
 from mesh.payments.views.wristbands.reissues import (
     ChargeReview,
     charge_adjustments,
@@ -58,8 +59,7 @@ class ReplacedAccount:
     def own_shortfall_minor(self) -> int:
         """The shortfall without later or disputed spending. What the office debited is always the guest's part."""
         spent_by_others_minor = sum(purchase.amount_minor for purchase in self.purchases if not purchase.is_own)
-        reimbursed_minor = sum(credit.amount_minor for credit in self.account.borne if not credit.is_top_up)
-        caused_by_others_minor = max(0, spent_by_others_minor - reimbursed_minor)
+        caused_by_others_minor = max(0, spent_by_others_minor - reimbursed_minor(self.account))
         caused_by_office_minor = min(self.shortfall_minor, disposed_minor(self.account))
         return max(caused_by_office_minor, self.shortfall_minor - caused_by_others_minor)
 

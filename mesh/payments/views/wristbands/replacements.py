@@ -13,7 +13,8 @@ from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.late_purchases import find_late_purchases
-from mesh.payments.views.wristbands.reissues import outgoing_reissues, transferred_minor
+from mesh.payments.views.wristbands.reimbursements import reimbursed_minor
+from mesh.payments.views.wristbands.reissues import latest_review, outgoing_reissues, transferred_minor
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
@@ -65,6 +66,17 @@ def held_back_minor(cards: Wristbands, card: bytes) -> int:
         inherited_minor = max(0, held_back[old] - left_behind_minor)
         held_back[new] += replaced.undecided_minor + inherited_minor
     return held_back[card]
+
+
+def guests_cap_minor(cards: Wristbands, card: bytes, cap_minor: int) -> int:
+    """Return what the guest's other wristbands have left of the cap on copies, so that no replacement renews it."""
+    chain = {*with_predecessors(cards, card), *with_successors(cards, [card], b"")}
+    for other in chain - {card}:
+        cap_minor -= reimbursed_minor(cards.account(other))
+        replaced = assess_replaced(cards, other)
+        if replaced is not None and latest_review(replaced.account) is not None:
+            cap_minor -= replaced.shortfall_minor - max(replaced.own_shortfall_minor, replaced.charged_minor)
+    return max(cap_minor, reimbursed_minor(cards.account(card)))
 
 
 def paid_again(cards: Wristbands, card: bytes) -> dict[bytes, int]:

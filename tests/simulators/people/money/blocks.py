@@ -29,6 +29,7 @@ def report_loss(festival: Festival, step: Step) -> None:
             festival.story.append(complete(block_wristband(office.as_device(), festival.number(band))))
             page = describe_block(office.views, festival.counters.cards[band])
             assert page is not None
+            band.is_reported = True
             festival.replacement_pins[band] = str(page["pin"])
             festival.truth.reports.setdefault(page["blocked_ms"], festival.venue.knowledge.now)
 

@@ -14,12 +14,11 @@ from mesh.payments.views.wristbands.account import index_by_record_read, walk_br
 from mesh.payments.views.wristbands.answers import draft_answer
 from mesh.payments.views.wristbands.cases import Branch, branch_name, cases_of
 from mesh.payments.views.wristbands.charges import ChargeDraft, awaits_unblock, draft_charge, follow_decision
-from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.other_hands import list_taps, select_dispute
 from mesh.payments.views.wristbands.questions import Choice, ask_about_block
 from mesh.payments.views.wristbands.replacements import assess_replaced
 from mesh.payments.views.wristbands.resolution import draft_decision
-from tests.simulators.people.money import blocks, clocks
+from tests.simulators.people.money import blocks
 from tests.simulators.people.money.festival import Festival, action
 from tests.simulators.people.money.steps import Step, pick
 from tests.simulators.people.truth import Guest, Wristband, euros
@@ -46,7 +45,7 @@ def write_off_cases(festival: Festival, step: Step) -> None:
 def decide_open_cases(festival: Festival) -> None:
     """Decide the cases that the office lists, and release what missing readers have reserved."""
     blocks.note_use_after_reports(festival)
-    warned = blocks.warned_wristbands(festival) | set(map(wristband_number, clocks.named_risks(festival)))
+    warned = blocks.warned_wristbands(festival)
     for guest, band in festival.wristbands():
         case, cards = Case(festival, guest, band), festival.office.views.cards
         if case.card not in cards.cards():
@@ -59,7 +58,7 @@ def decide_open_cases(festival: Festival) -> None:
             festival.venue.publish(Kind.APPROVAL_RELEASE, *(one.approval.encode_release() for one in gone))
         replaced = assess_replaced(cards, case.card)
         needs_charge = replaced and (replaced.needs_decision or awaits_unblock(HeldCases(festival.office), replaced))
-        if case.open_ids() or needs_charge or festival.number(band) in warned:
+        if case.open_ids() or needs_charge or festival.number(band) in warned or case.is_in_doubt():
             case.decide(CaseAction.CREDIT)
             case.confirm_own_use_after_block()
             case.charge()
@@ -80,6 +79,9 @@ class Case:
 
     def open_ids(self) -> list[str]:
         return [case.id for case in cases_of(self._source, self.card) if case.resolution is None]
+
+    def is_in_doubt(self) -> bool:
+        return ask_about_block(self._source, self.card) is not None
 
     def decide(self, action: CaseAction) -> None:
         """Keep one of two replacements, and dispute each run of taps that the guest disowns."""
@@ -107,10 +109,13 @@ class Case:
                     self._festival.venue.publish(kind, body)
 
     def charge(self) -> None:
-        """Charge a replacement for the guest's own purchases, as the office suggests."""
+        """Charge a replacement for the guest's own purchases, and for an accomplice's."""
         views = self._festival.office.views
         if (replaced := assess_replaced(views.cards, self.card)) is not None:
-            cents = replaced.suggested_minor + replaced.netted_minor  # A finder's purchases were credited first.
+            later = (one for one in replaced.purchases if one.tap is not None and not one.is_own)
+            own = sum(one.amount_minor for one in later if self._counters.is_by_owner(one.tap.tap_id))
+            cents = min(replaced.maximum_minor, replaced.suggested_minor + own)
+            cents += replaced.netted_minor  # A finder's purchases were credited first.
             with self._festival.refusable(f"cases resolve {self._band.name} charge"):
                 self._sign(draft_charge(self._source, self.card, event_config(views), cents))
 

@@ -72,7 +72,11 @@ def printed_report(layout: Layout, wristbands: int) -> Any:
 def check_readers(festival: Festival, person: Person) -> None:
     """Compare the office with each connected reader, unless the wristband shows a tap that no device has read."""
     venue = festival.venue
-    if not person.is_owner or not person.chips or (last := (chip := person.chips[-1]).last_deal) is None:
+    if (
+        not (person.wristbands and person.chips)
+        or not person.is_owner
+        or (last := (chip := person.chips[-1]).last_deal) is None
+    ):
         return
     is_known = venue.knowledge.knows(venue.office.name, last.moment)
     if not is_known and not any(venue.knowledge.knows(venue.office.name, moment) for moment in last.seen):
@@ -144,7 +148,8 @@ def check_wristbands(festival: Festival) -> None:
     _check_totals(festival)
     for (index, role), person in festival.people.items():
         check_readers(festival, person)
-        if not role and not festival.people[index, "thief"].chips and len(person.wristbands) == len(person.chips) == 1:
+        others = [*festival.people[index, "thief"].chips, *festival.people[index, "accomplice"].chips]
+        if not role and not others and len(person.wristbands) == len(person.chips) == 1:
             if person.wristbands[0].is_disputed:
                 continue  # It was lost and handed in, and reimbursing a finder's purchases needs a replacement.
             screen = venue.readers[-1].preview(person.chips[0])
@@ -284,19 +289,12 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest) -> None:
     # The cap does not apply to a thief's taps at a device that is lost or revoked.
     thefts = (one for one in guest.deals if not one.by_owner)
     uncapped = -total(one for one in thefts if not festival.truth.is_trusted(one, festival.venue.office.name))
-    excused = tolerance.for_guest(guest) + tolerance.for_ticked_box(guest) + Excuse.UNTRUSTED_THEFT.up_to(uncapped)
+    excused = tolerance.for_guest(guest) + tolerance.for_presumptions(guest) + Excuse.UNTRUSTED_THEFT.up_to(uncapped)
     excused += Excuse.SPENT_FORGERY.up_to(guest.spent_of_forgeries())
-    if festival.is_hurried:
-        excused += Excuse.USE_AFTER_BLOCK.up_to(guest.promised_by_blocks(layout.copy_cap))
     # Others must not decline a copy on the word of a revoked device alone.
     doubted = (one for one in guest.of(Flow.GOODS) if one.place in festival.truth.cutoffs)
     on_copies = sum(one.risk for one in doubted if one.wristband and one.wristband.is_copied)
     blind = Excuse.UNFORESEEABLE.up_to(guest.unforeseeable(guest.deals) + on_copies)
-    if festival.is_hurried:
-        # The venue bears a finder's purchases after a replacement, also of a top-up that the replacement lacked.
-        found = (one for one in guest.of(Flow.GOODS) if one.is_after_replacement and not one.by_owner)
-        beyond = min(layout.copy_cap, -total(found)) - blind.bounds.high
-        excused += Excuse.USE_AFTER_REPLACEMENT.up_to(max(0, beyond))
     told = f"the venue lost {euros(loss)} on {guest.name}'s money, and granted {euros(granted)}"
     festival.require_at_most(loss - granted, excused + blind, Assertion.PAID_ONCE, guest.name, told)
 
@@ -310,15 +308,13 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest) -> None:
 
 def _check_paid_once(festival: Festival, tolerance: Tolerance, guest: Guest, forgiven: int) -> None:
     """Tills load no more than was paid for, and the bank pays no more than is due. `forgiven` was written off."""
-    doubt = tolerance.for_guest(guest) + tolerance.for_ticked_box(guest)
+    doubt = tolerance.for_guest(guest) + tolerance.for_presumptions(guest)
     loads, paid = guest.of(Flow.TICKET), sum(one.cents for one in guest.of(Flow.SHOP) if one.cents > 0)
     used = sum(one.amount for one in loads) + guest.refunded_as_safe
     blind = Excuse.UNFORESEEABLE.up_to(guest.unforeseeable(loads, among=loads))
     message = f"{guest.name} paid {euros(paid)} for credit, and {euros(used)} was loaded or called safe to refund"
     festival.require_at_most(used - paid, doubt + blind, Assertion.PAID_ONCE, guest.name, message)
     if transfers := guest.of(Flow.BANK):
-        if festival.is_hurried and any(deal.is_after_report and deal.by_owner for deal in guest.deals):
-            forgiven += guest.promised_by_blocks(festival.venue.layout.copy_cap)
         due, debt = max((_due(guest, one, forgiven) for one in transfers), key=sum)
         received, excused = -total(transfers), doubt + Excuse.FORGIVEN_DEBT.up_to(debt)
         message = f"the bank paid {euros(received)} to {guest.name}, although the office knew of only {euros(due)}"

@@ -1,23 +1,18 @@
-"""Registers without a battery clock, and what a lost wristband's owner may lack through them."""
+"""Registers without a battery clock."""
 
-from collections import Counter
 from collections.abc import Mapping
 from typing import Final
 
-from gateway.settlement.journal.entries import EventJournal
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
-from mesh.office.closing.open_items import Risk
 from mesh.payments.entries.clocks import ClockOffset, encode_clocks
 from mesh.payments.entries.courier_pickup import PHONE_ID_BYTES
 from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.release import encode_release_report
-from mesh.payments.views.night.misdated_spending import find_misdated_spending
 from tests.simulators.people.money import devices
-from tests.simulators.people.money.festival import STEP_S, Assertion, Festival, action
+from tests.simulators.people.money.festival import STEP_S, Festival, action
 from tests.simulators.people.money.steps import Step
 from tests.simulators.people.station import Station
-from tests.simulators.people.truth import Guest
 
 OFF_S: Final = 14 * 3600
 _REPORT_INTERVAL_S: Final = 5 * 3600
@@ -74,21 +69,3 @@ def stop_clock(festival: Festival, step: Step) -> None:
     if station.is_till:
         festival.venue.world.clock.after(_EPISODE_S, lambda: set_clock(station, 0))
     station.flush()
-
-
-def named_risks(festival: Festival) -> dict[bytes, int]:
-    return {spending.card: spending.risk_minor for spending in find_misdated_spending(festival.office)}
-
-
-def named_thefts(festival: Festival, journal: EventJournal) -> Counter[Guest]:
-    """Return what thieves really took, as far as Summary names it as the risk of a wrong clock."""
-    named = named_risks(festival)
-    is_named = journal.risks[Risk.CLOCKS] == sum(named.values())
-    festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits what was spent while a clock was wrong")
-    doubts_clock = journal.risks[Risk.CLOCKS] or journal.risks[Risk.REPEATS]
-    festival.require(festival.has_stopped_clock or not doubts_clock, Assertion.JOURNAL_TRUE, "all clocks were right")
-    thefts = Counter[Guest]()
-    for guest, band in festival.wristbands():
-        taken = sum(max(0, -deal.cents) for deal in guest.thefts(band))
-        thefts[guest] += min(taken, named.get(festival.counters.cards[band], 0))
-    return thefts

@@ -30,7 +30,10 @@ _GOODS: Final = {Operation.SALE, Operation.VOID, Operation.REFUND}
 
 @dataclass(slots=True, eq=False)
 class Person:
-    """A guest, a friend who has a copy of the ticket, or a thief who copies wristbands and finds the lost ones."""
+    """A guest, a friend who has a copy of the ticket, a thief, or a dishonest guest's accomplice.
+
+    The thief copies wristbands and finds the lost ones. What the accomplice gets counts as the guest's own.
+    """
 
     name: str
     guest: Guest

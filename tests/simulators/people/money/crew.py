@@ -138,8 +138,7 @@ def _check_spent_first(festival: Festival, tolerance: Tolerance, guest: Guest, b
     excused = Excuse.PAID_WITH_CUPS.up_to(_returned(guest))  # Returned cups pay for the goods of their own order.
     # A purchase that died with its device takes nothing from the allowance.
     excused += Margin.of_amounts(tolerance.unproven(deal for deal in deals if deal.cents < 0))
-    if festival.is_hurried and any(deal.is_after_report for deal in deals):  # A reimbursement restores the allowance.
-        excused += Excuse.USE_AFTER_BLOCK.up_to(guest.promised_by_blocks(festival.venue.layout.copy_cap))
+    excused += tolerance.for_presumptions(guest)  # A reimbursement restores the allowance.
     left = sum(festival.payable(band).crew_allowance_minor for band in bands)
     message = f"{guest.name} has at most {euros(most)} of an allowance left, and the office keeps {euros(left)}"
     festival.require_at_most(left - most, excused, Assertion.ALLOWANCE_KEPT, guest.name, message)

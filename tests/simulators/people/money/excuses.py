@@ -39,16 +39,14 @@ class Excuse(Enum):
     ROUNDING = auto()
     # What a guest lacks
     UNREIMBURSED_THEFT = auto()
-    CHARGED_CASH = auto()
     NEVER_CLAIMED = auto()
     UNLOADED_CREDIT = auto()
     # What the venue loses
     UNFORESEEABLE = auto()
     UNTRUSTED_THEFT = auto()
     SPENT_FORGERY = auto()
-    REIMBURSED_CLONE = auto()
+    BENEFIT_OF_THE_DOUBT = auto()
     USE_AFTER_REPLACEMENT = auto()
-    USE_AFTER_BLOCK = auto()
     FORGIVEN_DEBT = auto()
     PAID_WITH_CUPS = auto()
 

@@ -95,7 +95,7 @@ class Festival:
         self.people = {
             (index, role): Person(guest.name + f"'s {role}" * bool(role), guest, is_owner=role != "thief")
             for index, guest in enumerate(self.truth.guests)
-            for role in ("", "friend", "thief")
+            for role in ("", "friend", "thief", "accomplice")
         }
         self.devices = list(venue.readers)
         self.positions: dict[Bar, list[Position]] = {}
@@ -118,7 +118,7 @@ class Festival:
         self.rung_up_at_count: dict[str, int] = {}
         self.has_stopped_clock = False
         self.is_hurried = False
-        self.reimburses_clones = False
+        self.defers_clones = False
         self.closing_began = 0
         """The moment at which all logs had met."""
         self._located_until = 0

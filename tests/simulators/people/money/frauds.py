@@ -1,6 +1,7 @@
 """Guests and traders who try to profit from the closing's defaults.
 
-Most frauds need no action of their own, because the logs cannot tell them from bad luck: any thief may be the guest,
+A dishonest guest has an accomplice use a wristband, or its copy. Most other frauds need no action of their own,
+ because the logs cannot tell them from bad luck: any thief may be the guest,
 and any lost or stolen register may be with its trader. `Assertion.FRAUD_UNREWARDED` assumes so in every history.
 """
 
@@ -11,10 +12,10 @@ from mesh.payments.entries.end import UnfinishedTap, end_bodies
 from reader.tap.commands import NewOrder
 from tests.simulators.people.money.excuses import Excuse, Margin
 from tests.simulators.people.money.festival import Assertion, Festival, action
-from tests.simulators.people.money.guests import chip_for_credit
+from tests.simulators.people.money.guests import chip_for_credit, copy
 from tests.simulators.people.money.steps import Mishap, Step, pick
 from tests.simulators.people.money.tolerance import Tolerance
-from tests.simulators.people.truth import Flow, Guest, Wristband, euros, total
+from tests.simulators.people.truth import Flow, Guest, euros, total
 
 
 @action
@@ -63,6 +64,19 @@ def invent_torn_return(festival: Festival, step: Step) -> None:
 
 
 @action
+def hand_over(festival: Festival, step: Step) -> None:
+    """Give the wristband to an accomplice, in order to report it lost."""
+    if (person := festival.people[step.guest, ""]).chips:
+        festival.people[step.guest, "accomplice"].chips.append(chip := person.chips.pop())
+        festival.story.append(f"{person.name} gives {chip.name} to an accomplice")
+
+
+@action
+def share_copy(festival: Festival, step: Step) -> None:
+    copy(festival, step, role="accomplice")
+
+
+@action
 def claim_every_number(festival: Festival, step: Step) -> None:
     """At the closing, the guest also claims with the wristbands that were replaced."""
     festival.person(step).guest.claims_replaced = True
@@ -76,7 +90,7 @@ def check_rewards(festival: Festival, tolerance: Tolerance) -> None:
         transfers = [deal for deal in guest.of(Flow.BANK) if deal.begun > festival.closing_began]
         left = guest.promised + guest.borne_for_tills + total(deal for deal in guest.deals if deal not in transfers)
         due = left + guest.reimbursable(festival.venue.layout.copy_cap)  # That was a person's decision, and no default.
-        received, excused = -total(transfers), _excused_gains(festival, tolerance, guest)
+        received, excused = -total(transfers), _excused_gains(tolerance, guest)
         message = f"the closing paid {euros(received)} to {guest.name}, of {euros(due)}"
         if received > due + excused.bounds.high:  # The old wristband is paid even if the guest is in debt.
             message += f" and at most {euros(excused.bounds.high)} more"
@@ -85,21 +99,12 @@ def check_rewards(festival: Festival, tolerance: Tolerance) -> None:
             festival.require_at_most(received - due, excused, Assertion.FRAUD_UNREWARDED, guest.name, message)
 
 
-def _excused_gains(festival: Festival, tolerance: Tolerance, guest: Guest) -> Margin:
-    # A replacement is not charged for a finder's purchases. It is for cash, unless the guest has disputed that.
-    payouts = (deal for deal in guest.payouts_after_replacement() if not deal.wristband.is_disputed)
-    charged = -total(deal for deal in payouts if festival.truth.is_trusted(deal, festival.venue.office.name))
-    # A block gains its guest those purchases too, and no cash. The cap limits a credit, but not an overdraft.
-    blocked = sum(_gained_by_block(festival, guest, band) for band in guest.wristbands)
+def _excused_gains(tolerance: Tolerance, guest: Guest) -> Margin:
+    # A person has said that these were a finder's, so that no default decided.
+    disputed = (deal for deal in guest.deals if deal.is_disputed and deal.wristband and deal.wristband.is_replaced)
     return (
         tolerance.for_guest(guest)
-        + tolerance.for_ticked_box(guest)
-        + Excuse.USE_AFTER_REPLACEMENT.up_to(guest.spent_by_finders() - charged)
-        + Excuse.USE_AFTER_BLOCK.up_to(blocked)
+        + tolerance.for_presumptions(guest)
+        + Excuse.USE_AFTER_REPLACEMENT.up_to(-total(deal for deal in disputed if deal.wristband.is_disputed))
         + Excuse.FORGIVEN_DEBT.up_to(guest.overdrawn_by_friends(guest.deals))
     )
-
-
-def _gained_by_block(festival: Festival, guest: Guest, band: Wristband) -> int:
-    bought = guest.bought_after_report(band)
-    return bought if band.is_replaced else min(bought, festival.venue.layout.copy_cap)

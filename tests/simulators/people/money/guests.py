@@ -221,8 +221,8 @@ def type_command(festival: Festival, till: Station, line: str, last: Balance | R
 
 
 @action
-def copy(festival: Festival, step: Step) -> None:
-    owner, thief = festival.people[step.guest, ""], festival.people[step.guest, "thief"]
+def copy(festival: Festival, step: Step, role: str = "thief") -> None:
+    owner, thief = festival.people[step.guest, ""], festival.people[step.guest, role]
     if owner.chips and (chip := owner.chips[-1]).state.writes:
         chip.wristband.is_copied = True
         thief.chips.append(chip.copy(f"copy {len(thief.chips) + 1} of {chip.name}"))

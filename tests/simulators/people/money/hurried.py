@@ -28,7 +28,7 @@ def _sign_preview(festival: Festival, changes: dict[str, str]) -> ClosingPlan:
     venue.wait(STEP_S)  # A decision must be later than what it answers.
     blocks.note_use_after_reports(festival)
     snapshot = festival.copy_office("Office", venue.office)  # Planning changes it.
-    clones = Choice.REIMBURSE if festival.reimburses_clones else Choice.DEFER
+    clones = Choice.DEFER if festival.defers_clones else Answers().clones
     plan = plan_closing(snapshot.as_holdings(), Answers(clones=clones, changes=changes))
     names = {card: band.name for band, card in festival.counters.cards.items()}
     for row in plan.outcomes:
@@ -42,7 +42,8 @@ def _sign_preview(festival: Festival, changes: dict[str, str]) -> ClosingPlan:
     for signed in venue.office.cards.adjustments():
         if signed.body not in earlier and signed.body.wristband_minor:
             _note_acceptance(festival, signed.body)
-    festival.require(not has_unsigned_outcomes(festival.office), Assertion.BOOKS_CLOSED, "one preview was not enough")
+    is_done = festival.defers_clones or not has_unsigned_outcomes(festival.office)
+    festival.require(is_done, Assertion.BOOKS_CLOSED, "one preview was not enough")
     venue.sync()
     return plan
 
@@ -58,6 +59,6 @@ def _note_acceptance(festival: Festival, adjustment: ManagerAdjustment) -> None:
 
 
 @action
-def tick_reimbursement(festival: Festival, step: Step) -> None:
-    """From now on, the manager ticks the box that reimburses clones."""
-    festival.reimburses_clones = True
+def defer_clones(festival: Festival, step: Step) -> None:
+    """From now on, the manager chooses to decide about clones later."""
+    festival.defers_clones = True

@@ -11,7 +11,7 @@ from mesh.office.traders.statement import Contents
 from tests.simulators.people.money import crew, left_behind, made_good
 from tests.simulators.people.money.excuses import Doubted, Margin
 from tests.simulators.people.money.festival import Assertion, Festival
-from tests.simulators.people.money.tolerance import Tolerance, named_risk
+from tests.simulators.people.money.tolerance import Tolerance
 from tests.simulators.people.truth import Deal, Flow, euros, total
 
 
@@ -60,9 +60,6 @@ def check_journal(
 
     made_good.check_named(festival, journal)
     left_behind.check_named(festival, journal)
-    for _, band in festival.wristbands():
-        is_named = named_risk(festival, journal, band, Risk.HIDDEN_CLONES) > 0
-        festival.require(band.is_copied or not is_named, Assertion.JOURNAL_TRUE, f"Summary calls {band.name} cloned")
 
     is_settled = not any(amount_due(one.amounts) for one in statements) and not journal.summary.unloaded_credit_minor
     is_settled = is_settled and not journal.risks[Risk.CLONES]

@@ -30,6 +30,8 @@ from tests.simulators.people.money.refunds import settle_refunds
 from tests.simulators.people.money.steps import NO_MISHAP, Mishap, Step, parse_step
 from tests.simulators.people.money.table import (
     AFTER,
+    COLLUSION,
+    COLLUSION_REMAINDERS,
     CREW,
     CREW_LOSS_REMAINDERS,
     CREW_LOSSES,
@@ -118,9 +120,9 @@ def draw_history(seed: int, themes: Sequence[str] = (), *, is_hurried: bool = Fa
     if rng.random() < 0.4:
         after = (rng.choice(endings) if rng.random() < 0.75 else episode() for _ in range(rng.randint(1, 2)))
         steps += (step for one in ("end_event claim Bob.claim", *after) for step in draw(one))
-    for declined in _declined_episodes(rng, seed):
+    for added in _added_episodes(rng, seed):
         position = rng.randint(0, len(steps))
-        steps[position:position] = draw(declined)
+        steps[position:position] = draw(added)
     if "end_event" in rare:
         steps += draw(rare)
     elif opening := list(draw(rare)):
@@ -129,7 +131,9 @@ def draw_history(seed: int, themes: Sequence[str] = (), *, is_hurried: bool = Fa
     return History(tuple(steps), layout, is_hurried)
 
 
-def _declined_episodes(rng: random.Random, seed: int) -> list[str]:
+def _added_episodes(rng: random.Random, seed: int) -> list[str]:
+    if seed % RARE_PERIOD in COLLUSION_REMAINDERS:
+        return [rng.choice(COLLUSION)]
     return rng.sample(DECLINED, 2) if seed % RARE_PERIOD in DECLINED_REMAINDERS else []
 
 

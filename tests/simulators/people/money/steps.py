@@ -1,4 +1,4 @@
-"""The steps of a history, and their notation: `[Bob.][thief.|friend.]ACTION[@DEVICE][=EUROS][#CHOICE][!MISHAP]`."""
+"""The steps of a history, and their notation: `[Bob.][ROLE.]ACTION[@DEVICE][=EUROS][#CHOICE][!MISHAP]`."""
 
 import re
 from collections.abc import Sequence
@@ -12,7 +12,9 @@ GUESTS: Final = ("Ann", "Bob")
 DEVICES: Final = "ABCD"
 """The readers in the order of their enrolment, tills first. For a bank payout, A and B are two office computers."""
 _TEARS: Final = {"b": Tear.BEFORE, "d": Tear.DURING, "a": Tear.AFTER}
-_WORD: Final = re.compile(r"(Bob\.)?(?:(thief|friend)\.)?(\w+)(?:@([A-D]))?(?:=([\d.]+))?(?:#(\d+))?(?:!([bdacrx]+))?")
+_WORD: Final = re.compile(
+    r"(Bob\.)?(?:(thief|friend|accomplice)\.)?(\w+)(?:@([A-D]))?(?:=([\d.]+))?(?:#(\d+))?(?:!([bdacrx]+))?"
+)
 
 
 class Mishap(str):

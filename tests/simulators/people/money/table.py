@@ -153,8 +153,8 @@ HURRIED: Final = {
     ),
     "frauds": (
         "copy partition@A thief.buy@A buy@B",
-        "copy partition@A thief.buy@A buy@B tick_reimbursement",
-        "copy partition@A thief.pay_out@A buy@B tick_reimbursement",
+        "copy partition@A thief.buy@A buy@B defer_clones",
+        "copy partition@A thief.pay_out@A buy@B",
         "partition@A lose_wristband ask_at_till@B thief.buy@A claim_every_number",
         "partition@A lose_wristband ask_at_till@A lose@A buy claim_every_number",
         "partition@A pay_once@A",
@@ -259,6 +259,23 @@ DECLINED: Final = (
 """Card payments that staff confirm, although the terminal has declined them."""
 DECLINED_REMAINDERS: Final = range(37, 43)
 """The seeds that add two of those, at any time."""
+
+COLLUSION: Final = (
+    "top_up@A=300 partition@B hand_over report_loss accomplice.pay_out@B",
+    "top_up@A=300 partition@B hand_over ask_at_till@A accomplice.pay_out@B claim_every_number",
+    "top_up@A=300 partition@B hand_over report_loss accomplice.buy@B ask_at_till@A accomplice.pay_out@B",
+    "top_up@A=300 partition@B hand_over report_loss accomplice.pay_out@B ask_at_till@A",
+    "top_up@A=300 partition@B hand_over accomplice.buy@B accomplice.pay_out@B report_loss ask_at_till@A",
+    "top_up@A=300 stop_clock@B hand_over accomplice.pay_out@B report_loss ask_at_till@A",
+    "top_up@A=300 partition@B share_copy accomplice.pay_out@B buy@A",
+    "top_up@A=300 partition@B share_copy accomplice.buy@B buy@A hand_over ask_at_till@A accomplice.pay_out@B",
+    "top_up@A=50 " + "partition@B hand_over ask_at_till@A accomplice.pay_out@B connect_all " * 2,
+    "top_up@A=300 partition@B hand_over ask_at_till@B accomplice.buy@A=50 accomplice.buy@A=50 accomplice.buy@A=50",
+    "top_up@A=300 partition@B hand_over ask_at_till@B accomplice.buy@A buy@B",
+)
+"""A dishonest guest and an accomplice, who get the manager's PIN for whatever they ask."""
+COLLUSION_REMAINDERS: Final = (*range(1, 11), *range(55, 60))
+"""The seeds that add one of those, at any time."""
 
 MIXED: Final = (
     CREW,

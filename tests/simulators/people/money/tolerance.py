@@ -1,19 +1,17 @@
 """By how much the books may differ from the truth, with each manager (docs/design/simulator.md). All else is exact."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.text import journal_caveats
-from mesh.office.closing.cases import unreimbursed_after_blocks
 from mesh.office.closing.open_items import Risk
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
-from mesh.payments.views.wristbands.late_cash import charged_cash_minor
-from tests.simulators.people.money import clocks
 from tests.simulators.people.money.excuses import Doubted, Excuse, Margin
-from tests.simulators.people.money.festival import Assertion, Festival
+from tests.simulators.people.money.festival import Festival
 from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, Wristband, total
 from tests.simulators.people.venue import CUP_DEPOSIT
 
@@ -124,14 +122,9 @@ class Tolerance:
         """Return how much of what thieves took the guest may be left to bear."""
         return Excuse.UNREIMBURSED_THEFT.up_to(guest.unreimbursed(self._cap))
 
-    def for_ticked_box(self, guest: Guest) -> Margin:
-        """Return what reimbursing all clones may give a guest: purchases on any copy, but never a cash payout."""
-        if not self._festival.reimburses_clones:
-            return Margin()
-        purchases = [deal for deal in guest.of(Flow.GOODS) if deal.cents < 0]
-        copied = (band for band in guest.wristbands if band.is_copied)
-        bought = (-total(deal for deal in purchases if deal.wristband is band) for band in copied)
-        return Excuse.REIMBURSED_CLONE.up_to(sum(min(self._cap, cents) for cents in bought))
+    def for_presumptions(self, guest: Guest) -> Margin:
+        """Return how much of a guest's own spending the standard outcomes may take for somebody else's."""
+        return Margin()
 
     def forgeries(self, deals: Iterable[Deal]) -> Doubted:
         """Return the invented taps that may appear as both takings and a loss, although nobody is paid for them."""
@@ -242,15 +235,6 @@ class NamedTolerance(Tolerance):
         """Traders' torn refunds, which the organiser bears if they look like returned cups."""
         self._guessed_cents = journal.risks[Risk.GUESSED]
         self._cancelled_cents = journal.risks[Risk.CORRECTIONS]
-        self._clones = unreimbursed_clones(HeldCases(festival.office))
-        is_named = journal.risks[Risk.CLONES] == sum(self._clones.values())
-        festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits clones that were not reimbursed")
-        is_named = journal.risks[Risk.CASH_PAYOUTS] == sum(map(self._charged_cash, self._truth.guests))
-        festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits cash payouts that were charged")
-        self._after_blocks = unreimbursed_after_blocks(festival.office)
-        is_named = journal.risks[Risk.BLOCKS] == sum(self._after_blocks.values())
-        festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits what was spent after a block")
-        self._misdated = clocks.named_thefts(festival, journal)
         self._voided_cents = journal.risks[Risk.REFUNDS]
         shortage = max(0, journal.balances().get(Account.DRAWERS, 0))
         self._replaced_cents = journal.risks[Risk.REPLACEMENTS] + shortage
@@ -277,34 +261,51 @@ class NamedTolerance(Tolerance):
         return Excuse.LOST_REPLACEMENT.up_to(min(moved, self._replaced_cents))
 
     def for_thefts(self, guest: Guest) -> Margin:
-        """Where the logs show that a clone has bought something, the guest bears only what Summary names."""
-        evident = sum(min(self._cap, self._evident_purchases(guest, band)) for band in guest.wristbands)
-        cash = min(self._charged_cash(guest), -total(guest.payouts_after_replacement()))
-        risks = [(band, Risk.HIDDEN_CLONES) for band in guest.wristbands]
-        risks += [(band, Risk.REFUSED) for band in guest.wristbands if band.is_written_off]
-        named = sum(named_risk(self._festival, self._journal, band, risk) for band, risk in risks)
-        unnamed = max(0, evident - self._unreimbursed(guest) - named)
-        unnamed += sum(self._unnamed_after_report(guest, band) for band in guest.wristbands)
-        unnamed -= self._misdated[guest]
-        return Excuse.UNREIMBURSED_THEFT.up_to(guest.unreimbursed(self._cap) - unnamed) + Excuse.CHARGED_CASH.up_to(
-            cash
-        )
+        """Nobody has to complain of a theft that follows a report, or that the logs show. All share one cap."""
+        shown = [self._shown_thefts(guest, band) for band in guest.wristbands if not band.is_written_off]
+        due = min(self._cap, sum(shown)) if not self._festival.defers_clones else 0
+        stolen = -total(deal for deal in guest.deals if not deal.by_owner)
+        return Excuse.UNREIMBURSED_THEFT.up_to(min(guest.unreimbursed(self._cap), stolen - due))
 
-    def _unnamed_after_report(self, guest: Guest, band: Wristband) -> int:
-        """A reported loss is no undisputed theft. The guest bears only cash and the excess over the cap, if named."""
-        taken = -total(deal for deal in guest.thefts(band) if deal.is_after_report and not deal.is_disputed)
-        named = self._after_blocks.get(self._festival.counters.cards[band], 0)
-        replacements = sum(move.wristband is not band for move in guest.of(Flow.MOVE))
-        if not (band.is_copied or band.is_disputed or replacements > 1):  # Those are cases of their own.
-            named = min(named, max(0, taken - min(self._cap, guest.bought_after_report(band))))
-        return max(0, taken - named)
+    def _shown_thefts(self, guest: Guest, band: Wristband) -> int:
+        """Return what thieves took after a report or a replacement, or on another branch than the guest's."""
+        taps = (deal for deal in guest.of(Flow.GOODS, Flow.MONEY) if deal.wristband is band and deal.states)
+        trusted = [tap for tap in taps if self._counts(tap)]
+        own = [tap for tap in trusted if tap.by_owner]
+        thefts = [tap for tap in trusted if not tap.by_owner]
+        forked = {theft for theft in thefts for tap in own if not (theft.follows(tap) or tap.follows(theft))}
+        late = {theft for theft in thefts if theft.is_after_report or theft.is_after_replacement}
+        return max(0, -total(forked | late))
+
+    def for_presumptions(self, guest: Guest) -> Margin:
+        """A chain of replacements has one cap, and only spending that may be somebody else's counts towards it."""
+        chains = Counter[Wristband]()
+        for deal in guest.of(Flow.GOODS, Flow.MONEY):
+            if (band := deal.wristband) is not None and deal.cents < 0 and self._is_in_doubt(deal, band):
+                chains[band.newest] -= deal.cents
+        capped = Excuse.BENEFIT_OF_THE_DOUBT.up_to(sum(min(self._cap, cents) for cents in chains.values()))
+        return capped + Excuse.USE_AFTER_REPLACEMENT.up_to(-total(self._bought_with_replaced(guest)))
+
+    def _bought_with_replaced(self, guest: Guest) -> Iterator[Deal]:
+        """The offline limits bound these, and not the cap, unless the manager's PIN stood in for the ledger."""
+        for deal in guest.of(Flow.GOODS):
+            band = deal.wristband
+            is_approved = band is not None and band.is_replaced and not band.is_replaced_by_override
+            if deal.cents < 0 and is_approved and self._is_in_doubt(deal, band):
+                yield deal
+
+    def _is_in_doubt(self, deal: Deal, band: Wristband) -> bool:
+        is_lost = band.is_replaced or band.is_reported
+        is_misdated = is_lost and self._festival.has_stopped_clock
+        return band.is_copied or deal.is_after_report or deal.is_after_replacement or is_misdated
 
     def forgeries(self, deals: Iterable[Deal]) -> Doubted:
         return {deal: Excuse.FORGED_SALE for deal in deals if deal.flow is Flow.FORGERY and deal.place in self._places}
 
     def unexpired(self, guest: Guest) -> int:
         """A cloned wristband's money does not expire while nobody has decided about reimbursing it."""
-        if guest.claims or not self._unreimbursed(guest):
+        cards = [self._festival.counters.cards[band] for band in guest.wristbands]
+        if guest.claims or not unreimbursed_clones(HeldCases(self._festival.office), cards):
             return 0
         return sum(self._festival.payable(band).amount_minor for band in guest.wristbands)
 
@@ -352,24 +353,6 @@ class NamedTolerance(Tolerance):
         """Return the manager's refunds of sales whose void a lost till wrote to the wristband, but never logged."""
         torn = {deal for deal in self._lost if deal.states and deal.moment is None}
         return sum(refund.amount for sale in guest.deals if torn.intersection(sale.voids) for refund in sale.refunds)
-
-    def _charged_cash(self, guest: Guest) -> int:
-        cards = self._festival.venue.office.cards
-        return sum(charged_cash_minor(cards, self._festival.counters.cards[band]) for band in guest.wristbands)
-
-    def _unreimbursed(self, guest: Guest) -> int:
-        return sum(self._clones.get(self._festival.counters.cards[band], 0) for band in guest.wristbands)
-
-    def _evident_purchases(self, guest: Guest, band: Wristband) -> int:
-        """Return what thieves bought on another branch than the guest's, unless the guest has complained of it."""
-        if band.is_disputed:
-            return 0
-        taps = (deal for deal in guest.of(Flow.GOODS, Flow.MONEY) if deal.wristband is band and deal.states)
-        trusted = [tap for tap in taps if self._counts(tap)]
-        own = [tap for tap in trusted if tap.by_owner]
-        thefts = (tap for tap in trusted if tap.flow is Flow.GOODS and not (tap.by_owner or tap.is_disputed))
-        thefts = (tap for tap in thefts if not tap.is_after_report)  # `_unnamed_after_report` has those.
-        return max(0, -total(theft for theft in thefts if not all(map(theft.follows, own))))
 
     def _could_be_forged(self, deal: Deal) -> bool:
         """Only a trusted signature rules that out, and a record has only that of its last writer."""
