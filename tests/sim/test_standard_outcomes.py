@@ -78,7 +78,7 @@ def test_what_was_spent_of_a_rejected_top_up_is_the_organisers_cost():
     ("story", "reason"),
     [
         (STOLEN_TILL, "rejected_credit"),
-        ("top_up=30 partition@B lose_wristband ask_at_till thief.pay_out@B", "charged_cash"),
+        ("top_up=60 partition@B lose_wristband ask_at_till buy=30 thief.pay_out@B", "charged_cash"),
     ],
 )
 def test_a_claim_that_a_default_has_emptied_is_listed_as_held_back(story, reason):
@@ -90,11 +90,11 @@ def test_a_claim_that_a_default_has_emptied_is_listed_as_held_back(story, reason
         assert (held.amount_minor, held.reasons) == (3000, (reason,))
 
 
-def test_an_open_row_and_an_undecided_clone_state_what_they_may_cost():
+def test_an_open_row_states_what_it_may_cost_and_a_clone_what_it_does():
     finder = "top_up=40 partition@C lose_wristband ask_at_till thief.buy@C=30"
     assert close(finder)[0].cost_minor == close_with(finder, OPEN)[0].risk_minor == 3000
     plan, _ = close("top_up=50 copy partition@C thief.buy@C=20 buy=5")
-    assert plan.risk_minor == plan.clones_minor == 2000
+    assert plan.cost_minor == plan.clones_minor == 2000
 
 
 def test_a_dead_readers_record_does_not_vouch_for_a_stolen_tills_credit():

@@ -65,8 +65,10 @@ class TimeEvidence:
         self._closes = holdings.views.closes
         self._reports = ClockReports(holdings)
         self._has_skipped_break = cache(self._find_skipped_break)
+        self._times_before = cache(self._find_times_before)
+        self.stamp = cache(self._find_stamp)
 
-    def stamp(self, card: bytes, tap: Transaction) -> Stamp:
+    def _find_stamp(self, card: bytes, tap: Transaction) -> Stamp:
         log_id, time_ms = self._cards.log_id(tap), self._cards.time_ms(card, tap)
         genesis = self._closes.geneses[log_id]
         device, night = genesis.certificate, stated_night(genesis)
@@ -121,14 +123,16 @@ class TimeEvidence:
         """Return the latest time of the valid taps that led up to this one, if that is later than `after_ms`."""
         if self._cards.latest_ms_before(card, body.written) <= after_ms:
             return None  # With right clocks, no other guest's account is computed.
-        account = self._cards.account(card)
-        consumed = next((tap.consumed for tap in account.counted if tap.tap_id == body.tap_id), b"")
-        earlier = ancestry(consumed, {tap.written: tap for tap in account.history})
-        times = self._times(card, (tap for tap in account.counted if tap.written in earlier))
-        later = ((device, time_ms) for device, time_ms in times if time_ms > after_ms)
+        later = ((device, time_ms) for device, time_ms in self._times_before(card, body.tap_id) if time_ms > after_ms)
         # A clock that is reported as ahead explains the contradiction.
         corrected_ms = (time_ms - self._reports.ahead_ms(device, time_ms) for device, time_ms in later)
         return max((time_ms for time_ms in corrected_ms if time_ms > after_ms), default=None)
+
+    def _find_times_before(self, card: bytes, tap_id: bytes) -> list[tuple[DeviceCertificate, int]]:
+        account = self._cards.account(card)
+        consumed = next((tap.consumed for tap in account.counted if tap.tap_id == tap_id), b"")
+        earlier = ancestry(consumed, {tap.written: tap for tap in account.history})
+        return list(self._times(card, (tap for tap in account.counted if tap.written in earlier)))
 
     def _follows_later_tap(self, card: bytes, tap: Transaction, time_ms: int) -> bool:
         children = index_by_record_read(self._cards.account(card).history)

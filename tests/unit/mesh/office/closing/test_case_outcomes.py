@@ -43,7 +43,7 @@ def sign_outcomes(scene, **answers):
 def close(scene, band, **answers):
     """Return what the wristband is paid, and check that nothing is left to decide."""
     sign_outcomes(scene, **answers)
-    assert not sign_outcomes(scene)
+    assert not sign_outcomes(scene, **answers)
     payable = scene.payable(band)
     assert not payable.holds and not payable.held_back_minor
     return payable.amount_minor
@@ -88,23 +88,31 @@ def answer_finder(scene):
 
 @pytest.mark.parametrize("late_minor", [0, 500, 6000, 12000])
 @pytest.mark.parametrize("bought_minor", [0, 1000])
-def test_a_later_cash_payout_is_charged_and_named_until_it_is_called_a_finders(late_minor, bought_minor):
-    scene = Scene(sales=1)
+@pytest.mark.parametrize("room_minor", [0, 1500, 4000, 9000])
+def test_the_venue_bears_later_cash_as_far_as_purchases_leave_room_under_the_cap(late_minor, bought_minor, room_minor):
+    scene = Scene(sales=1, cap_minor=bought_minor + room_minor)
     if late_minor:
         top_up_offline(scene, late_minor, scene.bar_a.time_ms)
     if bought_minor:
         scene.old.sell(scene.bar_b, bought_minor)
     cash_out(scene, 4000)
     [row] = [row for row in sign_outcomes(scene) if row.card == scene.old.card]
-    assert named_cash(scene) == 4000 and "40.00 for a cash payout" in row.detail and "a finder's" in row.detail
-    assert not sign_outcomes(scene)
-    assert close(scene, scene.new) == 6500 + late_minor
+    above_cap_minor = max(0, 4000 - room_minor)
+    assert named_cash(scene) == above_cap_minor
+    assert (f"bears EUR {above_cap_minor / 100:.2f} of a cash payout" in row.detail) == bool(above_cap_minor)
+    assert close(scene, scene.new) == 10500 + late_minor - above_cap_minor
+
+
+def test_a_manager_can_waive_the_cash_above_the_cap():
+    scene = Scene(sales=1, cap_minor=1500)
+    cash_out(scene, 4000)
+    sign_outcomes(scene)
     answer_finder(scene)
-    assert (close(scene, scene.new), named_cash(scene)) == (15000 + late_minor, 0)
+    assert (close(scene, scene.new), named_cash(scene)) == (15000, 0)
 
 
 def test_a_cash_payout_is_charged_only_as_far_as_the_balance_goes():
-    scene = Scene(sales=0)
+    scene = Scene(sales=0, cap_minor=0)
     scene.new.sell(scene.bar_b, 14000)
     cash_out(scene, 4000)
     assert (close(scene, scene.new), named_cash(scene)) == (0, 1000)
@@ -112,7 +120,7 @@ def test_a_cash_payout_is_charged_only_as_far_as_the_balance_goes():
 
 @pytest.mark.parametrize(("cash_minor", "charged_minor"), [(5000, 0), (8000, 3000)])
 def test_a_later_top_up_offsets_a_cash_payout(cash_minor, charged_minor):
-    scene = Scene(sales=0)
+    scene = Scene(sales=0, cap_minor=2000)
     top_up_offline(scene, 5000, scene.bar_b.time_ms)
     cash_out(scene, cash_minor)
     scene.old.sell(scene.bar_b, 2000)
@@ -129,7 +137,7 @@ def test_a_later_top_up_offsets_a_cash_payout(cash_minor, charged_minor):
     ],
 )
 def test_a_decision_about_a_cash_payout_outlasts_further_taps(decide, left_minor):
-    scene = Scene(sales=0)
+    scene = Scene(sales=0, cap_minor=0)
     cash_out(scene, 4000)
     decide(scene)
     sale = scene.old.sell(scene.bar_b, 800)
@@ -141,7 +149,7 @@ def test_a_decision_about_a_cash_payout_outlasts_further_taps(decide, left_minor
 
 
 def test_a_cash_payout_after_two_replacements_is_charged_and_can_be_refunded():
-    scene = Scene(sales=0)
+    scene = Scene(sales=0, cap_minor=0)
     scene.other.reissue(scene.till, scene.old, 15000)
     cash_out(scene, 4000)
     scene.new.sell(scene.bar_b, 1000)
@@ -215,9 +223,18 @@ def test_money_that_an_older_till_moved_again_is_paid_once():
     assert scene.balances() == [0, 0, 700] and not paid_again(scene.replica().views.cards, scene.old.card)
 
 
-def test_a_clone_is_reimbursed_only_by_a_decision_which_can_follow_the_payout():
+def defer(scene, band):
+    return close(scene, band, clones=Choice.DEFER)
+
+
+def test_a_clone_is_reimbursed_by_default():
     scene = Scene()
-    assert close(scene, scene.band) == 1000
+    assert close(scene, scene.band) == 4000
+
+
+def test_a_deferred_reimbursement_can_follow_the_payout():
+    scene = Scene()
+    assert defer(scene, scene.band) == 1000
     scene.release(scene.pay(scene.band))
     assert undecided(scene, scene.band) == 3000
     assert close(scene, scene.band, clones=Choice.REIMBURSE) == 3000
@@ -228,7 +245,7 @@ def test_a_clone_is_reimbursed_only_by_a_decision_which_can_follow_the_payout():
 def test_a_refusal_to_reimburse_stands(is_from_closing):
     scene = Scene()
     if is_from_closing:
-        close(scene, scene.band)
+        defer(scene, scene.band)
         close(scene, scene.band, clones=Choice.GUEST)
     else:
         scene.decide(CaseAction.WRITE_OFF, scene.own)
@@ -237,11 +254,11 @@ def test_a_refusal_to_reimburse_stands(is_from_closing):
     assert close(scene, scene.band, clones=Choice.REIMBURSE) == 900
 
 
-def test_reimbursing_clones_leaves_out_cash_payouts():
+def test_reimbursing_clones_includes_cash_payouts():
     scene = Scene()
     scene.copy.tap(scene.till, Operation.PAYOUT, 2000)
-    assert undecided(scene, scene.band) == 2000
-    assert close(scene, scene.band, clones=Choice.REIMBURSE) == 2000
+    assert undecided(scene, scene.band) == 4000
+    assert close(scene, scene.band) == 4000
 
 
 @pytest.mark.parametrize(("cap_minor", "due_minor"), [(15000, 3300), (3100, 3100)])
@@ -249,7 +266,7 @@ def test_a_case_within_a_case_is_reimbursed_once_and_within_the_cap(cap_minor, d
     scene = Scene(cap_minor=cap_minor)
     scene.band.clone().sell(scene.bar_c, 300)
     scene.band.sell(scene.bar_a, 100)
-    assert (close(scene, scene.band), undecided(scene, scene.band)) == (600, due_minor)
+    assert (defer(scene, scene.band), undecided(scene, scene.band)) == (600, due_minor)
     assert close(scene, scene.band, clones=Choice.REIMBURSE) == 600 + due_minor
 
 
@@ -261,7 +278,7 @@ def test_a_clone_that_spends_again_keeps_the_earlier_branch_and_credit(is_by_til
     else:
         scene.decide(CaseAction.UNBLOCK, scene.stolen)
     scene.band.sell(scene.bar_a, 500)
-    assert (close(scene, scene.band), undecided(scene, scene.band)) == (1500, 500)
+    assert (defer(scene, scene.band), undecided(scene, scene.band)) == (1500, 500)
     assert close(scene, scene.band, clones=Choice.REIMBURSE) == 2000
 
 
@@ -283,7 +300,7 @@ def test_replacing_a_cloned_wristband_gains_nothing(moved_minor, has_finder):
     scene.other.reissue(scene.till, scene.band, moved_minor)
     if has_finder:
         scene.band.sell(scene.bar_b, 400)
-    assert (close(scene, scene.other), undecided(scene, scene.band)) == (1000, 3000)
+    assert (defer(scene, scene.other), undecided(scene, scene.band)) == (1000, 3000)
     assert close(scene, scene.other, clones=Choice.REIMBURSE) == 4000
 
 
@@ -331,5 +348,5 @@ def test_a_crowd_needs_no_further_decision_and_work_follows_its_cases(monkeypatc
         rows = sign_outcomes(scene)
         work.append(len(computed) / len(rows))
     assert work[1] < 1.1 * work[0]
-    assert sum(row.guest_minor for row in rows) == -(40 * scale * 2000 + 13500)
+    assert sum(row.guest_minor for row in rows) == scale * 2400 - (40 * scale * 2000 + 13500) + 3000
     assert not sign_outcomes(scene)
