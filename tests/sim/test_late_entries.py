@@ -13,7 +13,7 @@ from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.reports.summary_text import verdict
 from mesh.core.kinds import Kind
 from mesh.office.adjustments.expiry import plan_expiry
-from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction
+from mesh.office.adjustments.manual import plan_cancellation
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import plan_run
@@ -138,61 +138,6 @@ def test_only_what_was_taken_for_a_ticket_is_owed_when_it_is_paid_again():
     with after(f"{TICKET} load buy=10 cancel_credit import_list charge_tickets pay_again import_list claim") as event:
         assert held(event) == {ClaimHold.TICKET_OVERCHARGED: 2000} and "night finish" in summary_verdict(event)
         assert closing_summary(event.venue.ledger).overcharged_credit_minor == 2000
-
-
-@pytest.mark.parametrize(
-    ("lost", "parties", "is_confirmed", "owed_minor"),
-    [
-        ("top_up@B=30", ("till:{till}", "wristband:{band}"), False, 6000),
-        ("top_up@B=30", ("venue", "wristband:{band}"), True, 9000),
-        ("lose_wristband ask_at_till@B", ("wristband:{band}", "venue"), False, 3000),
-    ],
-)
-def test_a_correction_that_matches_a_recovered_tap_is_held(lost, parties, is_confirmed, owed_minor):
-    with after(f"top_up=30 partition@B {lost} lose@B write_off") as event:
-        names = {"till": event.devices[1].name, "band": event.number(event.truth.guests[0].wristbands[0])}
-        source, target = (parse_party(one.format(**names)) for one in parties)
-        correct = partial(plan_correction, amount="30", source=source, target=target, note="receipt")
-        (correction,) = event.adjust("adjust correct", correct).adjustments
-        assert "stale_adjustment" not in problems(event)
-        play(event, "find claim")
-        assert ClaimHold.STALE_ADJUSTMENT in held(event) and "adjust cancel" in summary_verdict(event)
-        assert "undecided_charge" not in problems(event)
-        cancel = partial(plan_cancellation, wanted_id=adjustment_id(correction))
-        event.adjust("adjust", correct if is_confirmed else cancel)
-        assert plan_run(event.office, event.claims).payments[0].payable.amount_minor == owed_minor
-        assert "agree" in summary_verdict(event)
-
-
-def test_a_replacements_correction_that_counts_twice_stops_cash_and_can_be_cancelled_once_spent():
-    with after("top_up=20 partition@B top_up@B=30 lose@B lose_wristband ask_at_till@A write_off") as event:
-        new = event.truth.guests[0].wristbands[-1]
-        source, target = map(parse_party, (f"till:{event.devices[1].name}", f"wristband:{event.number(new)}"))
-        correct = partial(plan_correction, amount="30", source=source, target=target, note="receipt")
-        (correction,) = event.adjust("adjust correct", correct).adjustments
-        event.adjust("adjust cancel", partial(plan_cancellation, wanted_id=adjustment_id(correction)))
-        event.adjust("adjust correct", correct)  # Entering it anew confirms nothing.
-        play(event, "find pay_out@A")
-        assert "stale_adjustment" in problems(event) and event.payable(new).amount_minor == 8000
-        play(event, "pay_by_hand=80")
-        assert event.adjust("adjust cancel", partial(plan_cancellation, wanted_id=adjustment_id(correction)))
-        assert "agree" in summary_verdict(event) and closing_summary(event.venue.ledger).lost_minor == 3000
-
-
-@pytest.mark.parametrize("visit", ["ask_at_till@A", "lose_wristband ask_at_till@A"], ids=["sync", "replacement"])
-@pytest.mark.parametrize(("is_confirmed", "owed_minor"), [(False, 5000), (True, 8000)])
-def test_a_correction_that_may_count_twice_is_not_written_to_a_wristband(visit, is_confirmed, owed_minor):
-    with after("top_up=20 partition@B top_up@B=30 lose@B write_off") as event:
-        bands = event.truth.guests[0].wristbands
-        source, target = map(parse_party, ("venue", f"wristband:{event.number(bands[0])}"))
-        correct = partial(plan_correction, amount="30", source=source, target=target, note="receipt")
-        (correction,) = event.adjust("adjust correct", correct).adjustments
-        play(event, f"find {visit}")
-        assert on_wristband(event) == 5000
-        cancel = partial(plan_cancellation, wanted_id=adjustment_id(correction))
-        event.adjust("adjust", correct if is_confirmed else cancel)
-        play(event, "ask_at_till@A")
-        assert on_wristband(event) == event.payable(bands[-1]).amount_minor == owed_minor
 
 
 def test_amounts_due_list_recovered_returns_apart_and_the_office_warns_of_lost_deposits():

@@ -8,8 +8,9 @@ from gateway.office.text.guest_statement import payout_fields
 from gateway.settlement.journal.reading import read_journal
 from mesh.office.adjustments.expiry import plan_expiry
 from mesh.office.adjustments.missing_taps import plan_missing_taps
+from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.open_items import Risk
-from mesh.office.closing.outcome import Answers
+from mesh.office.closing.outcome import OPEN, Answers
 from mesh.office.closing.plan import plan_closing, preview_guest
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import plan_run
@@ -38,11 +39,14 @@ STORIES = {
 }
 
 
-def close(event, *, was_stolen=False):
-    """Sign the standard outcomes."""
+def close(event, *, was_stolen=False, moves_rest=False):
+    """Sign the standard outcomes. Unless `moves_rest`, leave open the row that carries the rest over."""
     closing.gather(event)
     honest = () if was_stolen else [device.certificate.serial for device in event.missing]
     plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings(), Answers(not_stolen=honest))
+    if not moves_rest and (changes := {row.id: OPEN for row in plan.outcomes if "move" in row.options}):
+        answers = Answers(not_stolen=honest, changes=changes)
+        plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings(), answers)
     for kind, body in plan.entries:
         event.venue.publish(kind, body)
     event.venue.sync()
@@ -159,13 +163,47 @@ def test_risk_of_a_rejected_reissue_outlasts_a_payout_to_the_old_number():
         assert event.bank.transfers and read_journal(event.office).risks[Risk.REJECTED] == 40_00
 
 
-def test_accepting_warns_if_a_correction_has_moved_the_money():
+def refusal(event, band, verdict):
+    with pytest.raises(CannotAdjust, match="would be paid twice") as refused:
+        plan_missing_taps(event.office, wristband=event.number(band), verdict=verdict)
+    return str(refused.value)
+
+
+def test_accepting_is_refused_if_a_correction_has_moved_the_money():
     with after(f"{LATE} {REVOKED}") as event:
         close(event, was_stolen=True)
         old, new = wristbands(event)
         move_between(event, 40_00, old, new)
-        warning = decide(event, new, Verdict.ACCEPT).notes[-1]
-        assert isinstance(warning, Caution) and f"overdraws wristband {event.number(old)} by EUR 10.00" in warning
+        assert "cancel it first" in refusal(event, new, Verdict.ACCEPT)
+
+
+def test_one_end_of_a_chain_cannot_be_decided_so_that_both_ends_have_the_money():
+    with after(f"{LATE} lose_wristband ask_at_till {REVOKED}") as event:
+        close(event, was_stolen=True)
+        old, middle, new = wristbands(event)
+        assert f"decide for {event.number(middle)}" in refusal(event, new, Verdict.ACCEPT)
+        decide(event, middle, Verdict.ACCEPT)
+        assert f"decide for {event.number(middle)}" in refusal(event, old, Verdict.REJECT)
+
+
+@pytest.mark.parametrize(
+    "story",
+    [*(STORIES[name][0] for name in ("late top-up", "torn top-up")), f"{LATE} lose_wristband ask_at_till {REVOKED}"],
+)
+def test_rest_moves_by_default_if_the_till_was_not_stolen(story):
+    with after(story) as event:
+        close(event, moves_rest=True)
+        *older, newest = (event.payable(band).amount_minor for band in wristbands(event))
+        assert (sum(older), newest) == (0, 40_00)
+        assert read_journal(event.office).risks[Risk.LEFT_BEHIND] == 0
+
+
+def test_rest_returns_if_the_replacement_is_rejected_after_all():
+    with after(f"{LATE} {REVOKED}") as event:
+        close(event, moves_rest=True)
+        decide(event, wristbands(event)[1], Verdict.REJECT)
+        plan_closing(event.office)
+        assert [event.payable(band).amount_minor for band in wristbands(event)] == [40_00, 0]
 
 
 @pytest.mark.parametrize("manager", ["", "hurried"])

@@ -17,7 +17,6 @@ from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.office.payouts.planning import plan_run
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.cases import HeldCases
-from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats
 from tests.simulators.people.money import closing
 from tests.simulators.people.money.scenes import TICKET, after, play
 
@@ -54,7 +53,6 @@ def close_with(story, option):
         pytest.param("top_up=50 top_up@B=20!bc top_up@B=20", 70, id="again at that till"),
         pytest.param("top_up=50 top_up@B=20!bc buy top_up=20", 60, id="again at another till"),
         pytest.param("top_up=50 top_up@B=20!bc top_up=20!bc", 70, id="torn twice"),
-        pytest.param("top_up=50 top_up@B=20!bc give_to_guest=20", 70, id="corrected by the office"),
     ],
 )
 def test_a_torn_top_up_counts_once(story, euros):
@@ -165,15 +163,6 @@ def test_settling_is_not_done_while_a_reserved_payout_awaits_an_answer(tmp_path)
 def test_a_stolen_tills_reservation_is_released_and_named():
     plan, paid_minor = close("top_up=300 pay_out@B!x lose@B revoke")
     assert (paid_minor, plan.risk_minor) == (30000, 30000)
-
-
-def test_a_correction_for_a_tap_that_has_arrived_since_is_cancelled_and_named():
-    with after("top_up=50 partition@B top_up@B=20 lose@B write_off give_to_guest=20 find") as event:
-        assert not list(cancelled_as_repeats(event.office.views))
-        plan = plan_closing(event.office)
-        [(_, wristband)] = event.wristbands()
-        assert event.payable(wristband).amount_minor == 7000
-        assert plan.risk_minor == 2000
 
 
 def test_a_torn_ticket_load_that_another_till_repeated_counts_once():

@@ -408,26 +408,6 @@ def test_right_clocks_cost_no_telemetry_and_no_other_guests_accounts(monkeypatch
         assert len({call.args[0] for call in account.call_args_list}) == 1
 
 
-@pytest.mark.parametrize(
-    ("ahead_s", "paid", "risks"), [(0, 35, {Risk.CORRECTIONS: 20}), (OFF_S, 15, {Risk.REPEATS: 20})]
-)
-def test_correction_for_a_tap_that_a_fast_clock_dates_after_the_write_off(ahead_s, paid, risks):
-    with after("top_up=60 partition@C") as event:
-        set_clock(event.devices[2], 1000 * ahead_s)
-        play(event, "buy@C=20 lose@C write_off debit_wrong_guest=20 find buy=5")
-        assert close(event) == (paid, risks)
-
-
-@pytest.mark.parametrize(
-    ("ahead_s", "paid", "risks"), [(0, 75, {Risk.CORRECTIONS: 20}), (OFF_S, 95, {Risk.REPEATS: 20})]
-)
-def test_credit_for_a_top_up_that_a_fast_clock_dates_after_the_write_off(ahead_s, paid, risks):
-    with after("top_up=60 partition@B") as event:
-        set_clock(event.devices[1], 1000 * ahead_s)
-        play(event, "top_up@B=20 lose@B write_off give_to_guest=20 find buy=5")
-        assert close(event) == (paid, risks)
-
-
 @pytest.mark.parametrize("opens_alone", [False, True], ids=["together", "alone"])
 @pytest.mark.parametrize("ahead_s", [0, 3 * HOUR_S], ids=["right", "fast"])
 def test_fast_clock_does_not_make_a_lost_till_count_as_found(ahead_s, opens_alone):

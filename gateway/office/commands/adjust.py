@@ -138,16 +138,23 @@ def paid(wristband: str, amount: str, note: str, **options: Any) -> None:
     "--to", "target", metavar="PARTY", default="venue", help=f"Who receives: deposits (from a trader), {_PARTIES}"
 )
 @click.option("--night", type=click.IntRange(1), help="The night that it belongs to [default: the current one].")
+@click.option(
+    "--replaces",
+    metavar="TAP",
+    default="",
+    help="The id of the tap that this makes up for, the register of a tap that never synced, or 'none'.",
+)
 @_NOTE
 @signing_options
-def correct(amount: str, source: str, target: str, night: int | None, note: str, **options: Any) -> None:
+def correct(amount: str, source: str, target: str, night: int | None, replaces: str, note: str, **options: Any) -> None:
     """Move an amount from one party to another.
 
     A bar's amount counts as wristband sales, with commission, and a till's as top-ups. A trader's changes only what
-    the trader is due.
+    the trader is due. If the wristband may lack a tap, this lists the choices for --replaces, and signs nothing
+    without one.
     """
     payer, payee = parse_party(source), parse_party(target)
-    sign_plan(lambda holdings: plan_correction(holdings, amount, payer, payee, note, night), **options)
+    sign_plan(lambda holdings: plan_correction(holdings, amount, payer, payee, note, night, replaces), **options)
 
 
 @adjust_command.command()

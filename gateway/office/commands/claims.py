@@ -149,7 +149,7 @@ def contacts(venue: Path, out: Path, *, decimal_comma: bool) -> None:
     "--paid-before",
     type=click.DateTime(["%Y-%m-%d"]),
     metavar="YYYY-MM-DD",
-    help="Erase the claims whose last payout was exported before this day.",
+    help="Erase the claims whose last payout was exported before this day, unless more may be owed.",
 )
 @click.option("--all", "everything", is_flag=True, help="Erase every claim, also unpaid ones.")
 @click.option("--dry-run", is_flag=True, help="Only show what would be erased, and which claims are unpaid.")
@@ -175,6 +175,6 @@ def erase(
         before_ms = None if paid_before is None else int(paid_before.timestamp() * 1000)
     except (ValueError, OverflowError, OSError) as error:
         raise click.BadParameter("the date is out of range", param_hint="--paid-before") from error
-    request = ErasureRequest(numbers, before_ms)
+    request = ErasureRequest(numbers, before_ms, keep_unpaid=before_ms is not None)
     erasure = erase_claims(venue, request, lambda preview: not dry_run, page, use_page=not no_page)
     echo_lines([*preview_lines(erasure), "Preview: nothing was erased."] if dry_run else erased_lines(erasure))

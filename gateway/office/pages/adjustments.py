@@ -13,8 +13,10 @@ from mesh.office.adjustments.expiry import expire_balances, plan_restoration
 from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction, plan_payment
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan, Draft, adjust, list_adjustments
+from mesh.office.adjustments.purpose import PurposeNeeded
 from mesh.office.traders.drafts import find_registers
 from mesh.payments.entries.manager_adjustment import EXCEPT_EXPIRY
+from mesh.payments.remedies import Refusal
 from mesh.payments.views.adjusting.unposted import Verdict
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.gap_split import CountAs
@@ -41,7 +43,8 @@ def adjustments(visit: Visit) -> Page:
 def _run(form: Submission, action: Callable[..., AdjustmentPlan], to: str = "/adjustments") -> Done:
     def review(plan: AdjustmentPlan) -> None:
         if plan.adjustments:
-            form.confirm("adjustment_preview.html", button="Sign", tables=plan_tables(plan), notes=plan.notes)
+            tables, replaces = plan_tables(plan), form.answers.get("replaces", [])
+            form.confirm("adjustment_preview.html", button="Sign", tables=tables, notes=plan.notes, replaces=replaces)
 
     plan = action(form.venue, review=review)
     return Done(summarise_adjustments(plan), *(() if plan.adjustments else plan_notes(plan)), to=to)
@@ -82,7 +85,14 @@ def paid(form: Submission) -> Done:
 def correct(form: Submission) -> Done:
     source, target = (parse_party(f"{form.text(side)}:{form.text(side + '_name')}") for side in ("from", "to"))
     amount, note = form.text("amount"), form.text("note")
-    return sign_plan(form, lambda holdings: plan_correction(holdings, amount, source, target, note, chosen_night(form)))
+    replaces = form.answers.get("replaces", [""])[0]
+    try:
+        return sign_plan(
+            form, lambda holdings: plan_correction(holdings, amount, source, target, note, chosen_night(form), replaces)
+        )
+    except PurposeNeeded as question:
+        form.confirm("correction_purpose.html", button="Preview the correction", choices=question.choices)
+        raise Refusal("nothing was signed, because you did not choose what the correction is for") from None
 
 
 @routes.action("/adjustments/expire", "Finding the unclaimed balances", first=SETTLE_FIRST)

@@ -9,8 +9,10 @@ from typing import Any, Final
 from gateway.office.text.claim_checks import check_fields, check_lines
 from mesh.core.text import format_count, format_list
 from mesh.messages import capitalise
+from mesh.office.payouts.claim_checks import MANY_CLAIMS
 from mesh.office.payouts.claim_store import payer_values
 from mesh.office.payouts.directory import Exported
+from mesh.office.payouts.doubted_claims import OWNERS_DAYS
 from mesh.office.payouts.holds import REASON_TEXTS, ClaimHold, HeldBack, Reason
 from mesh.office.payouts.late_claims import LateClaim
 from mesh.office.payouts.payee import format_iban
@@ -79,6 +81,14 @@ _REMEDIES: Final[dict[Reason, str]] = {
     ),
     ClaimHold.LOST_WRISTBAND: ListClaims().offer(
         "If you know that it is the owner's, 'choose' it. Otherwise reject it."
+    ),
+    ClaimHold.MISSING_REGISTER: ListClaims().offer(
+        f"It is paid after {OWNERS_DAYS} days, unless its account has {MANY_CLAIMS} or more such claims. "
+        "If you know that it is the owner's, 'choose' it."
+    ),
+    ClaimHold.POSSIBLE_REPLACEMENT: ListClaims().offer(
+        "Enter the totals, and what a trader's lost till took. If the money is missing, ask the guest whether a "
+        "wristband was replaced. Reject a claim for the old one, and 'choose' any other."
     ),
     ClaimHold.RETURNED: advise(
         "The guest can claim again. Otherwise ",

@@ -7,8 +7,9 @@ from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
-from mesh.core.kinds import SELLING
+from mesh.core.kinds import SELLING, Role
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, make_plan
+from mesh.office.adjustments.purpose import NO_TAP, find_known_taps, post_instead, require_purpose
 from mesh.office.payouts.planning import event_config
 from mesh.office.sign_off import check_reason
 from mesh.office.traders.book import TraderBook
@@ -21,7 +22,7 @@ from mesh.payments.remedies import Caution, SettleMissingTaps, ShowCase, option
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.scope import select_night
-from mesh.payments.views.night.stale_adjustments import is_stale_correction, repeats_recovered_tap
+from mesh.payments.views.night.stale_adjustments import is_stale_correction
 from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.workplaces import adjusted_bar, bars_in_night, bars_with_sales, with_bar
@@ -30,10 +31,12 @@ from mesh.payments.views.wristbands.allowance import is_allowance, void_label
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, paid_out_minor
 from mesh.payments.views.wristbands.replacements import with_predecessors
+from mesh.payments.views.wristbands.stand_ins import as_stand_in, was_signed
 
 REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
 _NO_BAR: Final = "no bar"
-_CONFIRMED: Final = "This confirms that the correction was not for the recovered tap. It moves no further money."
+_POSTS_TAP: Final = "This posts the tap itself instead of a correction, so that it counts once."
+_TAP_COUNTS: Final = "That tap is already in the wristband's balance."
 
 
 class PartyType(StrEnum):
@@ -78,9 +81,19 @@ def plan_payment(holdings: Holdings, wristband: str, amount: str, note: str) -> 
 
 
 def plan_correction(
-    holdings: Holdings, amount: str, source: Party, target: Party, note: str, night: int | None = None
+    holdings: Holdings,
+    amount: str,
+    source: Party,
+    target: Party,
+    note: str,
+    night: int | None = None,
+    replaces: str = "",
 ) -> AdjustmentPlan:
-    """Move an amount from one party to another."""
+    """Move an amount from one party to another.
+
+    `replaces` is the id of the tap that this makes up for, the register of a tap that nobody has seen, or `NO_TAP`.
+    Raises `PurposeNeeded` if it is empty, although the wristband may lack a tap.
+    """
     types = {source.type, target.type}
     if types <= {PartyType.BAR, PartyType.TILL} or types in ({PartyType.VENUE}, {PartyType.TRADER}):
         raise CannotAdjust(
@@ -89,6 +102,9 @@ def plan_correction(
         )
     if PartyType.DEPOSITS in types and source.type is not PartyType.TRADER:
         raise CannotAdjust("the deposits can only receive a correction, and only from a trader")
+    may_replace_tap = PartyType.WRISTBAND in types and not types <= {PartyType.WRISTBAND, PartyType.TRADER}
+    if replaces not in {"", NO_TAP} and not may_replace_tap:
+        raise CannotAdjust("only a correction between a wristband and the venue, a bar or a till can replace a tap")
     if not note.strip():
         raise CannotAdjust("a correction needs a note that gives its reason")
     amount_minor = parse_amount(holdings, amount)
@@ -97,12 +113,34 @@ def plan_correction(
     if types != {PartyType.WRISTBAND}:
         registers = (party.name for party in (source, target) if party.type in {PartyType.BAR, PartyType.TILL})
         both_sides = _credit(holdings, debit, target, amount_minor)
+        if may_replace_tap and replaces != NO_TAP:
+            return _plan_for_tap(holdings, both_sides, night, next(registers, ""), replaces)
         return _plan(holdings, [both_sides], night, register=next(registers, ""))
     # An adjustment names one wristband, so a correction between two takes two.
     credit = _credit(holdings, empty, target, amount_minor)
     if credit.card == debit.card:
         raise CannotAdjust("choose two different wristbands")
     return _plan(holdings, [debit, credit], night)
+
+
+def _plan_for_tap(
+    holdings: Holdings, draft: ManagerAdjustment, night: int | None, register: str, replaces: str
+) -> AdjustmentPlan:
+    known = find_known_taps(holdings, draft)
+    if not replaces:
+        require_purpose(holdings, known, draft)
+        return _plan(holdings, [draft], night, register)
+    if replaces in known:
+        check_reason(draft.note)
+        plan = make_plan(holdings.views, post_instead(holdings, known[replaces], draft))
+        return replace(plan, notes=[_POSTS_TAP if plan.adjustments else _TAP_COUNTS])
+    device, _bar = _find_register(holdings, replaces)
+    if draft.serial not in {None, device.serial}:
+        raise CannotAdjust(f"a correction with {register} cannot replace a tap at {device.name}")
+    if not register and draft.wristband_minor > 0 and Role.TILL in device.roles:
+        # That till took the guest's money. At the venue's cost, the money would also remain as a surplus.
+        draft, register = replace(draft, top_ups_minor=draft.wristband_minor), replaces
+    return _plan(holdings, [replace(draft, serial=device.serial)], night, register, stands_in=True)
 
 
 def _credit(holdings: Holdings, draft: ManagerAdjustment, party: Party, amount_minor: int) -> ManagerAdjustment:
@@ -170,26 +208,30 @@ def parse_amount(holdings: Holdings, amount: str) -> int:
     return amount_minor
 
 
-def _plan(holdings: Holdings, drafts: list[ManagerAdjustment], night: int | None, register: str = "") -> AdjustmentPlan:
+def _plan(
+    holdings: Holdings,
+    drafts: list[ManagerAdjustment],
+    night: int | None,
+    register: str = "",
+    *,
+    stands_in: bool = False,
+) -> AdjustmentPlan:
     """The subject derives from the request, so that it counts once if two offices, or a restored one, repeat it."""
     check_reason(drafts[0].note)
     nights = find_nights(holdings.views)
     request = b"".join(replace(draft, night=night or 0).encode() for draft in drafts)
     subject = with_prefix(hashlib.sha256(request).digest()[:HASH_PREFIX_BYTES], label=drafts[0].subject)
-    if is_void := _voids_allowance(holdings, drafts[0]):
+    if is_void := not stands_in and _voids_allowance(holdings, drafts[0]):
         subject = with_prefix(subject, void_label(holdings.views.cards, drafts[0].card))
     chosen_night = current_night(nights) if night is None else select_night(nights, night)
     drafts = [replace(draft, subject=subject, night=chosen_night.number) for draft in drafts]
     if register:
         drafts = [_at_bar(holdings, draft, register) for draft in drafts]
+    if stands_in:
+        drafts = [as_stand_in(holdings.views.cards, draft) for draft in drafts]
+        if was_signed(holdings.views.cards, drafts[0]):
+            drafts = []
     plan = make_plan(holdings.views, drafts)
-    cards = holdings.views.cards
-    in_effect = (signed.body for draft in drafts for signed in cards.account(draft.card).adjustments)
-    repeated = [body for body in in_effect if body.subject == subject]
-    if any(repeats_recovered_tap(holdings.views, cards, body) for body in repeated):
-        # Signing it again with the next number confirms it (spec/adjustments.md, "Stale adjustments").
-        confirmations = [replace(body, number=body.number + 1) for body in repeated]
-        return replace(plan, adjustments=confirmations, notes=[_CONFIRMED])
     notes = [
         note
         for body in plan.adjustments

@@ -9,12 +9,12 @@ from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.text import format_list
-from mesh.office.adjustments.plan import AdjustmentPlan, make_plan
+from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, make_plan
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import event_config
 from mesh.office.sign_off import SignedOff, check_reason, sign_off
 from mesh.office.traders.gap_nights import assign_nights
-from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment
+from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.rules_history import rules_of
@@ -206,7 +206,7 @@ def _draft_notes(
 
 
 def _reissue_notes(views: DeviceViews, drafts: Sequence[ManagerAdjustment]) -> Iterator[str]:
-    """Name the wristbands of a reissue, and warn if one of them no longer has the money that it would give up."""
+    """Name the wristbands of a reissue. Refuse or warn if one no longer has the money that it would give up."""
     changes_minor = Counter[bytes]()
     for draft in drafts:
         earlier = (signed.body for signed in views.cards.account(draft.card).adjustments)
@@ -218,14 +218,20 @@ def _reissue_notes(views: DeviceViews, drafts: Sequence[ManagerAdjustment]) -> I
     yield f"A decision about a replacement applies to both the old and the new wristband: {numbers}."
     for card, change_minor in changes_minor.items():
         number = wristband_number(card)
-        if untrusted_partners(views.cards, card) - changes_minor.keys():
-            yield Caution(f"Warning: {number} has another untrusted replacement. To change both, decide for {number}.")
+        has_other_reissue = bool(untrusted_partners(views.cards, card) - changes_minor.keys())
         if change_minor < 0 and (overdraft_minor := -views.cards.account(card).balance_minor - change_minor) > 0:
             amount = event_config(views).currency.format(overdraft_minor)
+            twice = f"nothing was signed, because {amount} of wristband {number} would be paid twice. "
+            if has_other_reissue:
+                raise CannotAdjust(twice, f"It has another untrusted replacement, so decide for {number} instead")
+            if any(body.wristband_minor < 0 for body, *_ in views.cards.adjustments(Reason.CORRECTION, only=[card])):
+                raise CannotAdjust(twice, "A correction has taken that money, so cancel it first")
             yield Caution(
-                f"Warning: this overdraws wristband {number} by {amount}, at your cost. If that money has expired or "
-                "was moved by a correction, undo that first. If it was spent or paid out, it would be paid twice."
+                f"Warning: this overdraws wristband {number} by {amount}, at your cost. If that money has expired, "
+                "restore it first. If it was spent or paid out, it would be paid twice."
             )
+        elif has_other_reissue:
+            yield Caution(f"Warning: {number} has another untrusted replacement. To change both, decide for {number}.")
 
 
 def _guess_note(cards: Collection[bytes]) -> str:

@@ -2,7 +2,7 @@
 
 Whoever has a register can compute every access code, and claim every balance that its owner does not. Such claims
 arrive after the theft, and tend to name few accounts. Neither proves anything: families share accounts, and most honest
-claims arrive after the event. So these checks hold nothing back, and change no amount.
+claims arrive after the event. So these checks only name the claims that :mod:`.doubted_claims` does not hold back.
 """
 
 from collections import Counter, defaultdict
@@ -109,6 +109,11 @@ def _shared_accounts(
         if count >= MANY_CLAIMS:
             shared.append(SharedAccount(count, due))
     return sorted(shared, key=lambda account: -sum_transfers(account.transfers))
+
+
+def missing_since_ms(holdings: Holdings) -> int | None:
+    """Return from when on a thief may have had every access code, or None if no register is missing."""
+    return min((device.since_ms or 0 for device in _missing_devices(holdings)), default=None)
 
 
 def _missing_devices(holdings: Holdings) -> Iterator[MissingDevice]:

@@ -109,7 +109,7 @@ def _plan_erasure(
                 f"{wristband_number(payout.body.card)}. Export or cancel the run first. Nothing was erased"
             )
         if payout.state is PayoutState.RELEASED and payout.body.method is not PayoutMethod.DONATION:
-            exported_ms.append(payout.changed_ms)
+            exported_ms.append(views.cards.payouts.released_ms(payout))
 
     ids = {entry.claim.id for wristband in wristbands for entry in groups.get(wristband, ())}
     if not request.numbers and request.paid_before_ms is None:
@@ -130,4 +130,6 @@ def _select_wristbands(views: DeviceViews, claimed: Collection[bytes], request: 
 
 def _was_paid_before(views: DeviceViews, card: bytes, time_ms: int) -> bool:
     payouts = [payout for payout in views.cards.payouts.of(card) if payout.state is not PayoutState.CANCELLED]
-    return bool(payouts) and payouts[-1].state is PayoutState.RELEASED and payouts[-1].changed_ms < time_ms
+    if not payouts or payouts[-1].state is not PayoutState.RELEASED:
+        return False
+    return views.cards.payouts.released_ms(payouts[-1]) < time_ms

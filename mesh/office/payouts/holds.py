@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from mesh.messages import _
 from mesh.office.approvals import find_open_approvals, may_be_paid_out
 from mesh.office.payouts.claim import Claim
+from mesh.office.payouts.doubted_claims import find_possible_doubles, find_possible_thefts
 from mesh.office.payouts.payee import find_fault
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim
 from mesh.payments.views.adjusting.search import find_decided
@@ -32,6 +33,7 @@ from mesh.payments.views.wristbands.replacements import (
 )
 from mesh.payments.views.wristbands.terms import Term, Terms, deduct
 from mesh.payments.views.wristbands.untrusted_reissues import accepted_reissues
+from mesh.shell.system.runtime import unix_ms
 
 
 class ClaimHold(StrEnum):
@@ -41,6 +43,8 @@ class ClaimHold(StrEnum):
     UNKNOWN_WRISTBAND = "unknown_wristband"
     REPLACED_WRISTBAND = "replaced_wristband"
     LOST_WRISTBAND = "lost_wristband"
+    MISSING_REGISTER = "missing_register"
+    POSSIBLE_REPLACEMENT = "possible_replacement"
     RETURNED = "returned"
     UNDECIDED_CHARGE = "undecided_charge"
     OVERCHARGED = "overcharged"
@@ -66,6 +70,8 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.UNKNOWN_WRISTBAND: _("the office has no taps of this wristband"),
     ClaimHold.REPLACED_WRISTBAND: _("the wristband was replaced, so a claim may be a finder's"),
     ClaimHold.LOST_WRISTBAND: _("the wristband was reported lost, so a claim may be a finder's"),
+    ClaimHold.MISSING_REGISTER: _("a register is missing, so a claim on the guest page may be a thief's"),
+    ClaimHold.POSSIBLE_REPLACEMENT: _("a lost till may have replaced a wristband, so this balance may exist twice"),
     ClaimHold.RETURNED: _("the bank returned or dropped the transfer"),
     ClaimHold.UNDECIDED_CHARGE: _("this part of the balance was already spent with a previous wristband"),
     ClaimHold.OVERCHARGED: _(
@@ -167,6 +173,11 @@ class HoldFinder:
         self._read_entry = read_entry
         self._plain = PlainBalances(views) if only is None else None
         self._claimed = claimed
+        claims = {wristband: stored for wristband, (stored, _status) in claimed.items()}
+        self._doubted = {
+            ClaimHold.MISSING_REGISTER: set(find_possible_thefts(holdings, claims, unix_ms())),
+            ClaimHold.POSSIBLE_REPLACEMENT: set(find_possible_doubles(holdings, claims)),
+        }
         wanted = None if only is None else set(with_predecessors(views.cards, only))
         self._unfinished_minor = Counter[bytes]()
         for top_up in unfinished_top_ups(views, only=wanted):
@@ -217,6 +228,8 @@ class HoldFinder:
             reasons.append(ClaimHold.REISSUED_AGAIN)
         if stored is not None:
             reasons += payee_holds(stored.claim)
+            if payable.amount_minor and stored.decision is not Decision.CHOSEN:
+                reasons += (reason for reason, wristbands in self._doubted.items() if wristband in wristbands)
 
         hold = None
         if reasons and not _is_paid_in_full(payable):

@@ -16,7 +16,13 @@ from mesh.office.payouts.planning import Plan
 from mesh.office.payouts.selection import Decision, StoredClaim, by_wristband, destination
 
 _ABOUT_CLAIMS: Final = frozenset(
-    {ClaimHold.COMPETING, ClaimHold.LOST_WRISTBAND, ClaimHold.NAME_NOT_LATIN, ClaimHold.INVALID_ACCOUNT}
+    {
+        ClaimHold.COMPETING,
+        ClaimHold.LOST_WRISTBAND,
+        ClaimHold.MISSING_REGISTER,
+        ClaimHold.NAME_NOT_LATIN,
+        ClaimHold.INVALID_ACCOUNT,
+    }
 )
 
 

@@ -203,6 +203,12 @@ class PayoutsView:
             for row in sorted(rows or (), key=_chronological)
         ]
 
+    def released_ms(self, payout: SignedPayout) -> int:
+        """Return when a payout was first exported. Unlike `changed_ms`, no later correction moves this."""
+        rows = self._by_wristband.get(payout.body.card) or ()
+        releases = (row for row in rows if row.kind == Kind.PAYOUT_RELEASE and row.data == payout.id)
+        return min((row.time_ms for row in releases), default=payout.changed_ms)
+
     def _trusts(self, row: _Row) -> bool:
         return self._is_trusted(EntryPosition(row.log, row.seq, row.entry_id))
 

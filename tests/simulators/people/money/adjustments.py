@@ -10,6 +10,7 @@ from mesh.office.adjustments.expiry import plan_expiry, plan_restoration
 from mesh.office.adjustments.manual import Party, PartyType, plan_cancellation, plan_correction, plan_payment
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan
+from mesh.office.adjustments.purpose import NO_TAP
 from mesh.office.traders.book import Trader, TraderBook
 from mesh.office.traders.drafts import draft_assignment, draft_payment, name_trader
 from mesh.payments.entries.case_decision import CaseAction
@@ -19,6 +20,7 @@ from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, key_id, record_hash
 from mesh.payments.views.adjusting.unposted import Doubt, Verdict
 from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.gap_split import CountAs
@@ -58,6 +60,7 @@ def _correct(
         target=target,
         note=_note(festival),
         night=_known_night(festival, night),
+        replaces=NO_TAP,
     )
     return festival.adjust(f"adjust correct {_typed(cents)} --from {source.type} --to {target.type}", plan)
 
@@ -90,6 +93,30 @@ def give_to_guest(festival: Festival, step: Step) -> None:
 
 
 @action
+def make_up_for_top_up(festival: Festival, step: Step) -> None:
+    """The guest shows the receipt of a top-up at a lost till, and the manager names that till."""
+    guest, office = festival.person(step).guest, festival.venue.office
+    lost = {device.serial for device, _ in lost_devices(festival.office)}
+    for deal in festival.unprovable(one for one in guest.of(Flow.MONEY) if one.cents == one.amount > 0 and one.states):
+        till = festival.venue.enrolled[deal.place].certificate
+        if deal.wristband is None or till.serial not in lost:
+            continue
+        plan = partial(
+            plan_correction,
+            amount=_typed(deal.cents),
+            source=_VENUE,
+            target=_wristband(festival, deal.wristband),
+            note=_note(festival),
+            night=_known_night(festival, deal.night),
+            replaces=till.fingerprint,
+        )
+        if festival.adjust(
+            f"adjust correct {_typed(deal.cents)} --to {deal.wristband.name} --replaces {till.name}", plan
+        ):
+            deal.seen.append(festival.venue.knowledge.add(office.name))
+
+
+@action
 def give_to_trader(festival: Festival, step: Step) -> None:
     assign_traders(festival)
     if _correct(festival, step.amount, _VENUE, Party(PartyType.TRADER, name := festival.reader(step).certificate.name)):
@@ -112,8 +139,6 @@ def debit_wrong_guest(festival: Festival, step: Step) -> None:
         plan := _correct(festival, step.amount, _wristband(festival, band), _VENUE)
     ):
         credit = partial(_correct, festival, step.amount, _VENUE, _wristband(festival, band))
-        if step.choice % 2:
-            festival.person(step).guest.credited_back += step.amount
         festival.mistakes.append(credit if step.choice % 2 else partial(_cancel, festival, plan.adjustments[0]))
 
 

@@ -1,11 +1,9 @@
 """The end of every history: the manager does what the office asks for, and no guest comes back to a reader."""
 
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from gateway.settlement.reports.summary import closing_summary
-from mesh.core.kinds import Kind
 from mesh.office.adjustments.expiry import plan_restoration
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import event_config, plan_run
@@ -15,7 +13,6 @@ from mesh.office.traders.accounts import Accounts
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.statement import Contents
-from mesh.payments.views.night.stale_adjustments import repeats_recovered_tap
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.simulators.people.money import (
     adjustments,
@@ -70,7 +67,6 @@ def settle(festival: Festival) -> None:
         _overlook_mistyped_top_ups(festival)
     else:
         decide_truthfully(festival, _NO_STEP)
-        _confirm_corrections(festival)
     for _ in range(_ROUNDS_MAX):
         if festival.is_hurried:
             hurried.confirm_outcomes(festival, _NO_STEP)
@@ -135,16 +131,6 @@ def _correct_drawers(festival: Festival) -> None:
         crew.deduct_lost_allowances(festival, guest)
 
 
-def _confirm_corrections(festival: Festival) -> None:
-    """The office asks about a gift that happens to have the amount of a recovered tap."""
-    views = festival.office.views
-    doubted = [one.body for one in views.cards.adjustments() if repeats_recovered_tap(views, views.cards, one.body)]
-    if doubted:
-        festival.venue.publish(
-            Kind.MANAGER_ADJUSTMENT, *(replace(one, number=one.number + 1).encode() for one in doubted)
-        )
-
-
 def _follow_up_claims(festival: Festival) -> None:
     """Guests claim with each number that was not replaced, and again if the page asks them to."""
     for held in plan_run(festival.office, festival.claims).held:
@@ -162,7 +148,7 @@ def _follow_up_claims(festival: Festival) -> None:
             festival.adjust("adjust restore", partial(plan_restoration, wristband=wristband_number(held.wristband)))
     # Only once there is a balance does the office ask whether the claim for a lost wristband is its owner's.
     for held in plan_run(festival.office, festival.claims).held:
-        if ClaimHold.LOST_WRISTBAND in held.reasons:
+        if {ClaimHold.LOST_WRISTBAND, ClaimHold.POSSIBLE_REPLACEMENT}.intersection(held.reasons):
             payouts.reject_claims(festival, held.wristband)
 
 

@@ -5,6 +5,7 @@ from itertools import accumulate
 
 from mesh.core.kinds import Kind, Operation
 from mesh.office.adjustments.manual import Party, PartyType, plan_correction
+from mesh.office.adjustments.purpose import NO_TAP
 from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.allowance_notice import NOTICE_BODY
 from mesh.payments.entries.manager_adjustment import Reason
@@ -51,6 +52,7 @@ def void_allowance(festival: Festival, step: Step) -> None:
         source=Party(PartyType.WRISTBAND, festival.number(band)),
         target=Party(PartyType.BAR, f"{festival.venue.enrolled[allowance.place].certificate.fingerprint} ({bar})"),
         note=f"void {len(guest.allowances)}",
+        replaces=NO_TAP,
     )
     if cents and festival.adjust(f"adjust correct {euros(cents)} --from {band.name} --to {allowance.place}", plan):
         _record_void(festival, guest, band, allowance, cents)

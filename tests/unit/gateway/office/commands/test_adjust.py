@@ -1,6 +1,7 @@
 """Write-offs, `tapmesh adjust` and its page, against what guests and traders really paid and sold."""
 
 import json
+import re
 import shutil
 
 import pytest
@@ -454,3 +455,34 @@ def test_pages_preview_and_sign(event):
         browser.confirm(browser.submit(page, "/adjustments/cancel"))
         browser.confirm(browser.submit(page, "/adjustments/paid", wristband=event.number, amount="169"))
     assert event.books() == (0, 0, 30_00)
+
+
+def test_command_asks_whether_a_correction_replaces_a_tap(event):
+    event.sell_unseen(30_00)
+    event.command("night", "write-off", "Bar A")
+    debit = "adjust", "correct", "30", f"--from=wristband:{event.number}", "--note=beer"
+    question = event.command(*debit, code=2)
+    tap, _register, no_tap = re.findall(r"--replaces (\w+):", question)
+    assert "Bar A, night 1: purchases EUR 30.00" in question
+    assert "already in the wristband's balance" in event.command(*debit, "--replaces", tap)
+    assert "no reader or till is named 'Bar Z'" in event.command(*debit, "--replaces=Bar Z", code=2)
+    assert event.books()[0] == 169_00
+    event.command(*debit, "--replaces", no_tap)
+    assert event.books()[0] == 139_00
+
+
+def test_page_asks_whether_a_correction_replaces_a_tap(event):
+    event.guest.top_up(event.dead.log, 20_00)
+    event.command("night", "write-off", "Bar A")
+    form = {"amount": "20", "to": "wristband", "to_name": event.number, "note": "receipt"}
+    with running_office(event.home) as browser:
+        question = browser.submit(browser.get("/adjustments"), "/adjustments/correct", **form)
+        assert "A tap at Bar A that the office does not know of" in question.text
+        assert "you did not choose" in browser.confirm(question).text
+        question = browser.submit(browser.get("/adjustments"), "/adjustments/correct", **form)
+        preview = browser.submit(question, "/confirm", replaces=event.dead.device.certificate.fingerprint)
+        assert "Signed 1 adjustment" in browser.confirm(preview).text
+    assert event.books()[0] == 220_00
+    event.late.clear()
+    event.command("night", "finish", "--yes")
+    assert event.books()[0] == 220_00

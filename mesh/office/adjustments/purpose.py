@@ -1,0 +1,94 @@
+"""What a correction of a wristband is for (spec/adjustments.md, "Corrections for taps").
+
+A credit of 20.00 may be a gift, or may make up for a torn top-up of 20.00, which the closing would credit again. No
+amount tells them apart, so the manager must say which it is whenever the wristband may lack a tap.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.office.adjustments.plan import CannotAdjust
+from mesh.office.closing.outcome import OPEN, Answers
+from mesh.office.closing.taps import TapRows
+from mesh.office.payouts.planning import event_config
+from mesh.office.traders.gap_nights import assign_nights
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.remedies import SettleDoubts
+from mesh.payments.views.adjusting.search import TapSearch
+from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.lost_devices import lost_devices
+from mesh.payments.views.wristbands.replacements import with_predecessors
+from mesh.payments.views.wristbands.untrusted_reissues import untrusted_partners
+
+NO_TAP: Final = "none"
+
+
+class PurposeNeeded(CannotAdjust):
+    """The correction may replace a tap. `choices` has the label of each possible answer."""
+
+    def __init__(self, choices: Mapping[str, str]) -> None:
+        listed = (f"\n  --replaces {name}: {label}" for name, label in choices.items())
+        super().__init__(
+            "nothing was signed, because a tap could count twice. Say what this correction is for:", *listed
+        )
+        self.choices = choices
+
+
+class KnownTaps(NamedTuple):
+    detail: str
+    drafts: Sequence[ManagerAdjustment]
+
+
+def find_known_taps(holdings: Holdings, correction: ManagerAdjustment) -> dict[str, KnownTaps]:
+    """Return the interrupted, missing and untrusted taps that it may be for, by the ids of their closing rows.
+
+    Posted ones are included, because the guest may complain after the office has credited them.
+    """
+    cards = holdings.views.cards
+    own = set(with_predecessors(cards, correction.card))
+    search = TapSearch(holdings.views, entry_reader(holdings))
+    found = search.find(own | untrusted_partners(cards, correction.card), with_posted=True)
+    rows = TapRows(holdings, Answers(), found)
+    known = {}
+    for parts in rows.parts:
+        drafts = [taps.draft for taps in assign_nights(holdings, parts, parts[0].draft.night)]
+        if any(_changes_like(correction, draft) for draft in drafts if draft.card in own):
+            row = rows.draft(parts, "", OPEN)
+            known[row.id] = KnownTaps(row.detail, drafts)
+    return known
+
+
+def _changes_like(correction: ManagerAdjustment, draft: ManagerAdjustment) -> list[int]:
+    """Return the draft's credits for a credit, and its debits for a debit."""
+    changes_minor = {draft.wristband_minor, draft.top_ups_minor, -draft.sales_minor}
+    return [minor for minor in changes_minor if minor * correction.wristband_minor > 0]
+
+
+def require_purpose(holdings: Holdings, known: Mapping[str, KnownTaps], correction: ManagerAdjustment) -> None:
+    """Raise `PurposeNeeded` if the correction may be for one of these taps, or for one at a lost register."""
+    choices = {row_id: taps.detail for row_id, taps in known.items()}
+    for device in _lost_registers(holdings, correction):
+        choices[device.fingerprint.replace(" ", "")] = f"A tap at {device.name} that the office does not know of."
+    if choices:
+        raise PurposeNeeded({**choices, NO_TAP: "No tap. It is a gift, or corrects something else."})
+
+
+def _lost_registers(holdings: Holdings, correction: ManagerAdjustment) -> list[DeviceCertificate]:
+    return [device for device, _since in lost_devices(holdings) if correction.serial in {None, device.serial}]
+
+
+def post_instead(holdings: Holdings, taps: KnownTaps, correction: ManagerAdjustment) -> list[ManagerAdjustment]:
+    """Return the taps' own adjustments, which count once whoever signs them, and lapse when the entries arrive."""
+    amounts_minor = {minor for draft in taps.drafts for minor in _changes_like(correction, draft)}
+    total_minor = sum(draft.wristband_minor for draft in taps.drafts)
+    if correction.wristband_minor not in {*amounts_minor, total_minor}:
+        amount = event_config(holdings.views).currency.format(abs(correction.wristband_minor))
+        cause = f"that tap is not for {amount}. {taps.detail} Enter its amount, or "
+        raise CannotAdjust(cause, SettleDoubts(), ". Nothing was changed")
+    in_effect = holdings.views.cards.adjustments(only={draft.card for draft in taps.drafts})
+    posted = {(body.card, body.subject, body.wristband_minor) for body, *_position in in_effect if any(body.amounts)}
+    if all((draft.card, draft.subject, draft.wristband_minor) in posted for draft in taps.drafts):
+        return []
+    return [replace(draft, note=correction.note) for draft in taps.drafts]

@@ -1,0 +1,69 @@
+"""Claims that a lost or stolen register puts in doubt (spec/payout-runs.md, "Doubted claims").
+
+Neither doubt changes a balance, and a claim that the organiser has chosen is paid.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from mesh.office.lost_till_money import Shortages, possible_replacements
+from mesh.office.payouts.claim_checks import MANY_CLAIMS, missing_since_ms
+from mesh.office.payouts.selection import StoredClaim, destination
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.tickets.duplicates import holders_of
+from mesh.payments.views.wristbands.payouts import paid_out_minor
+
+OWNERS_DAYS: Final = 28
+"""How long an owner has to contest a claim that the thief of a register may have made."""
+_DAY_MS: Final = 86_400_000
+
+
+def find_possible_thefts(holdings: Holdings, claims: Mapping[bytes, StoredClaim], now_ms: int) -> Iterator[bytes]:
+    """Yield the wristbands whose claim a missing register's access codes may have made on the guest page.
+
+    Waiting protects only the owners who claim. So an account that collects many balances waits for the organiser.
+    """
+    transfers = [stored.claim for stored in claims.values() if stored.from_page and stored.claim.payee is not None]
+    if not transfers or (since_ms := missing_since_ms(holdings)) is None:
+        return
+    later = [claim for claim in transfers if claim.time_ms >= since_ms]
+    counts = Counter(map(destination, later))
+    for claim in later:
+        if now_ms < claim.time_ms + OWNERS_DAYS * _DAY_MS or counts[destination(claim)] >= MANY_CLAIMS:
+            yield claim.wristband
+
+
+def find_possible_doubles(holdings: Holdings, claims: Mapping[bytes, StoredClaim]) -> Iterator[bytes]:
+    """Yield the wristbands whose balance a lost till may have moved or received, so that it exists twice.
+
+    Suppose that a lost till's first credit of a new wristband is 100.00, and that an old one still has 100.00:
+
+    | The count lacks | Held back |
+    |---|---|
+    | most of it, and both are claimed for one account | the old one, or the new one if the old one was paid |
+    | more than the cap on copies | both, and the new one even if no old one has that amount |
+    | anything else | neither: the venue bears it |
+
+    Until the count is entered, all of it may be lacking.
+    """
+    views = holdings.views
+    config = views.venue.document()
+    if not claims or config is None or not (first_credits := list(possible_replacements(views))):
+        return
+    shortages = Shortages(holdings)
+    accounts = {card: views.cards.account(card) for card in claims}
+    final_minor = {card: account.balance_minor + paid_out_minor(account.payouts) for card, account in accounts.items()}
+    # A wristband that began with such a credit itself is a new one, as with two children who each got 20.00.
+    newer = {credit.card for credit in first_credits}
+    for credit in first_credits:
+        shortage_minor = shortages.beside(credit)
+        unpaid_minor = credit.top_ups_minor if shortage_minor is None else min(shortage_minor, credit.top_ups_minor)
+        new = holders_of(views.cards, credit.card)[-1]
+        equal = [card for card in claims if final_minor[card] == credit.top_ups_minor and card not in {new, *newer}]
+        account = destination(claims[new].claim) if new in claims else None
+        twin = next((card for card in equal if account and destination(claims[card].claim) == account), None)
+        if twin is not None and 2 * unpaid_minor > credit.top_ups_minor:
+            yield twin if accounts[twin].balance_minor else new
+        elif unpaid_minor > config.caps.copy_minor:
+            yield from (*equal, new)

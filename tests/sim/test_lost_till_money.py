@@ -1,0 +1,201 @@
+"""What is paid when a till dies with a replacement or a payout, and when a register is stolen."""
+
+from dataclasses import replace
+
+import pytest
+
+from gateway.settlement.journal.reading import read_journal
+from mesh.core.kinds import Kind
+from mesh.office.closing.plan import plan_closing
+from mesh.office.payouts import holds
+from mesh.office.payouts.doubted_claims import OWNERS_DAYS
+from mesh.office.payouts.holds import ClaimHold
+from mesh.office.payouts.planning import event_config, plan_run
+from mesh.office.payouts.selection import Decision
+from mesh.office.payouts.unpaid import find_undecided
+from mesh.payments.entries.takings import CashAndCard
+from tests.simulators.people.money import closing, payouts
+from tests.simulators.people.money.scenes import after, play
+
+DAY_MS = 86_400_000
+
+
+def settle(event):
+    plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings())
+    for kind, body in plan.entries:
+        event.venue.publish(kind, body)
+    event.venue.sync()
+    return plan
+
+
+def close(event):
+    closing.gather(event)
+    return settle(event)
+
+
+def enter_totals(event, euros):
+    office, recorded = event.venue.office, read_journal(event.office).totals.recorded
+    takings = office.views.takings.draft(None, CashAndCard(100 * euros), recorded, office.process.wall_ms())
+    event.venue.publish(Kind.TAKINGS, takings.encode())
+
+
+def claim_all(event, *, one_account=False):
+    for _, band in event.wristbands():
+        payouts.file_claim(event, band, "Ann")
+    if one_account:
+        payee = event.claims[0].claim.payee
+        event.claims[:] = [replace(one, claim=replace(one.claim, payee=payee)) for one in event.claims]
+
+
+def paid_euros(event):
+    return sum(payment.payable.amount_minor for payment in plan_run(event.office, event.claims).payments) / 100
+
+
+def choose_last(event):
+    event.claims[-1] = replace(event.claims[-1], decision=Decision.CHOSEN)
+
+
+# -- A replacement that the ledger approved ----------------------------------------------------------------------------
+
+APPROVED = "top_up=300 lose_wristband ask_at_till@B!x"
+
+
+def test_approved_replacement_is_paid_once():
+    with after(f"{APPROVED} lose@B buy=5 write_off#1") as event:
+        assert [row.chosen for row in close(event).outcomes] == ["accept", "replaced"]
+        claim_all(event)
+        assert paid_euros(event) == 295
+        enter_totals(event, 300)
+        journal = read_journal(event.office)
+        assert journal.totals.surplus_minor(journal.totals.stated.received) == 0
+
+
+def test_approved_replacement_counts_once_when_the_till_is_found():
+    with after(f"{APPROVED} lose@B buy=5 write_off#1") as event:
+        close(event)
+        play(event, "find")
+        close(event)
+        assert [
+            event.office.views.cards.account(event.counters.cards[band]).balance_minor for _, band in event.wristbands()
+        ] == [0, 295_00]
+
+
+def test_approval_is_released_if_no_wristband_shows_the_replacement():
+    with after(f"{APPROVED} Bob.top_up@B=40 lose@B Bob.buy=5 write_off#1") as event:
+        assert [row.chosen for row in close(event).outcomes] == ["accept", "release"]
+        claim_all(event)
+        enter_totals(event, 340)
+        assert paid_euros(event) == 335
+
+
+# -- One by override ---------------------------------------------------------------------------------------------------
+
+REPLACED = "top_up={0} partition@B lose_wristband ask_at_till@B lose@B buy=5 write_off"
+TOPPED_UP = "top_up={0} partition@B Bob.top_up@B={0} lose@B Bob.buy=5 write_off"
+
+
+def test_replacement_and_first_top_up_leave_the_same_data():
+    def observe(story):
+        with after(story.format(100)) as event:
+            closing.gather(event)
+            cards = event.office.views.cards
+            rows = [(row.detail, row.options) for row in settle(event).outcomes]
+            accounts = [cards.account(event.counters.cards[band]) for _, band in event.wristbands()]
+            posted = [(one.body.amounts, one.body.gap) for one in cards.adjustments()]
+            return rows, posted, [[tap.delta_minor for tap in account.counted] for account in accounts]
+
+    assert observe(REPLACED) == observe(TOPPED_UP)
+
+
+@pytest.mark.parametrize(
+    ("story", "one_account", "received", "euros"),
+    [
+        pytest.param(REPLACED, True, 100, 95, id="one guest"),
+        pytest.param(REPLACED, False, 100, 0, id="accomplice"),
+        pytest.param(TOPPED_UP, True, 200, 195, id="family"),
+        pytest.param(TOPPED_UP, True, 190, 195, id="family and a small shortage"),
+    ],
+)
+def test_count_and_claims_tell_them_apart(story, one_account, received, euros):
+    with after(story.format(100)) as event:
+        close(event)
+        enter_totals(event, received)
+        claim_all(event, one_account=one_account)
+        assert paid_euros(event) == euros
+
+
+def test_venue_bears_a_replacement_up_to_the_cap():
+    with after(REPLACED.format(30)) as event:
+        assert event_config(event.office.views).caps.copy_minor == 30_00
+        close(event)
+        enter_totals(event, 30)
+        claim_all(event)
+        assert paid_euros(event) == 55
+
+
+def test_first_credit_above_the_cap_waits_for_its_money_or_the_manager():
+    with after(TOPPED_UP.format(300)) as event:
+        assert event_config(event.office.views).caps.copy_minor < 300_00
+        close(event)
+        claim_all(event)
+        assert paid_euros(event) == 0
+        enter_totals(event, 600)
+        assert paid_euros(event) == 595
+        enter_totals(event, 300)
+        assert {held.reasons for held in plan_run(event.office, event.claims).held} == {
+            (ClaimHold.POSSIBLE_REPLACEMENT,)
+        }
+        assert paid_euros(event) == 0
+        choose_last(event)
+        assert paid_euros(event) == 295
+
+
+# -- A reserved payout -------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("received", "chosen", "euros"), [(800, "release", 300), (500, "paid", 0), (495, "paid", 0), (0, "release", 300)]
+)
+def test_reservation_is_released_unless_the_count_lacks_it(received, chosen, euros):
+    with after("top_up=300 Bob.top_up=250 Bob.top_up=250 pay_out@B!x lose@B write_off#1 claim") as event:
+        assert not close(event).entries
+        enter_totals(event, received)
+        assert [row.chosen for row in settle(event).outcomes] == [chosen]
+        assert paid_euros(event) == euros
+        assert list(find_undecided(event.office, event.claims).values()) == ([] if euros else [300_00])
+
+
+# -- A stolen register -------------------------------------------------------------------------------------------------
+
+STOLEN = "top_up=50 lose@C revoke"
+
+
+def claim_on_page(event, monkeypatch, days_ago, **options):
+    closing.gather(event)
+    claim_all(event, **options)
+    event.claims[:] = [replace(one, from_page=True) for one in event.claims]
+    monkeypatch.setattr(holds, "unix_ms", lambda: event.claims[-1].claim.time_ms + days_ago * DAY_MS)
+
+
+@pytest.mark.parametrize(
+    ("story", "days_ago", "euros"), [(STOLEN, OWNERS_DAYS - 1, 0), (STOLEN, OWNERS_DAYS, 50), ("top_up=50", 0, 50)]
+)
+def test_claim_on_the_page_waits_for_the_owner_while_a_register_is_missing(story, days_ago, euros, monkeypatch):
+    with after(story) as event:
+        claim_on_page(event, monkeypatch, days_ago)
+        assert paid_euros(event) == euros
+        choose_last(event)
+        assert paid_euros(event) == 50
+
+
+def test_imported_claim_does_not_wait():
+    with after(f"{STOLEN} claim") as event:
+        assert paid_euros(event) == 50
+
+
+def test_account_with_many_claims_waits_for_the_organiser(monkeypatch):
+    with after(f"{STOLEN} {'lose_wristband top_up ' * 3}") as event:
+        claim_on_page(event, monkeypatch, OWNERS_DAYS, one_account=True)
+        assert [held.reasons for held in plan_run(event.office, event.claims).held] == [
+            (ClaimHold.MISSING_REGISTER,)
+        ] * 4
