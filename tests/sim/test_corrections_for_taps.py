@@ -70,7 +70,7 @@ def test_credit_for_a_known_tap_must_have_its_amount():
     with after(TORN) as event:
         draft = request(event, 25)
         tap, _no_tap = choices(event, draft)
-        with pytest.raises(CannotAdjust, match=r"not for EUR 25\.00.*top-up EUR 20\.00"):
+        with pytest.raises(CannotAdjust, match=r"not for EUR 25\.00.*interrupted credit of EUR 20\.00"):
             draft(event.office, replaces=tap)
 
 
@@ -168,6 +168,7 @@ def test_credit_that_counts_twice_can_be_cancelled_once_it_is_spent():
 
 
 @pytest.mark.parametrize("later", ["", "find", "buy=5", "buy=5 find"])
-def test_people_check(later):
-    outcome = run_history(parse_history(f"{UNSEEN} make_up_for_top_up {later} claim hurried"))
+@pytest.mark.parametrize("manager", ["", "hurried"])
+def test_people_check(later, manager):
+    outcome = run_history(parse_history(f"{UNSEEN} make_up_for_top_up {later} claim {manager}"))
     assert not outcome.violations, f"\n{outcome}"

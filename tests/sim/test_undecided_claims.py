@@ -2,9 +2,12 @@
 
 import pytest
 
+from mesh.office.closing.outcome import Answers
+from mesh.office.closing.plan import plan_closing
+from mesh.office.erasure import ErasureRequest, _plan_erasure
 from mesh.office.payouts.claim import Claim
-from mesh.office.payouts.erasure import ErasureRequest, _plan_erasure
 from mesh.office.payouts.selection import Decision, StoredClaim
+from mesh.payments.views.wristbands.questions import Choice
 from tests.simulators.people.money import closing
 from tests.simulators.people.money.scenes import after, play
 from tests.simulators.people.money.steps import Step
@@ -44,3 +47,11 @@ def test_claim_of_a_spent_wristband_is_erased():
         closing.gather(event)
         erasure = plan(event, keep_unpaid=True)
     assert erasure.claims and not erasure.kept
+
+
+def test_claim_is_kept_after_a_refused_reimbursement():
+    with after(CLONE) as event:
+        closing.gather(event)
+        plan_closing(event.office, Answers(clones=Choice.GUEST))
+        erasure = plan(event, keep_unpaid=True)
+    assert erasure.kept and not erasure.claims

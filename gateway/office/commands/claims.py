@@ -16,8 +16,8 @@ from mesh.commands.output import echo, echo_lines
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
 from mesh.limits import CLAIM_LIST_BYTES_MAX
+from mesh.office.erasure import ErasureRequest, erase_claims
 from mesh.office.payouts.claims import fetch_claims, list_contacts, open_with_views
-from mesh.office.payouts.erasure import ErasureRequest, erase_claims
 from mesh.office.payouts.selection import ClaimStatus, by_wristband
 from mesh.payments.formatting.table import format_table
 from mesh.payments.views.wristbands.number import find_wristband

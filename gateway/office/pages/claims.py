@@ -12,10 +12,10 @@ from gateway.office.text.payouts import late_lines
 from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.limits import CLAIM_LIST_BYTES_MAX, CODE_LIST_BYTES_MAX
+from mesh.office.erasure import Erasure, ErasureRequest, erase_claims
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.claim_import import BadClaimList
 from mesh.office.payouts.claims import Choice, Imported, fetch_claims, list_contacts, open_claims, open_with_views
-from mesh.office.payouts.erasure import Erasure, ErasureRequest, erase_claims
 from mesh.office.payouts.holds import awaits_owner
 from mesh.office.payouts.late_claims import find_late_claims
 from mesh.office.payouts.payee import format_iban

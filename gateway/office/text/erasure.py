@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from mesh.core.text import format_count, format_list
-from mesh.office.payouts.erasure import Erasure
+from mesh.office.erasure import Erasure
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.labels import format_local_minute
 from mesh.payments.remedies import Caution, SignRun, advise

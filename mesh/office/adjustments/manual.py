@@ -24,6 +24,7 @@ from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.scope import select_night
 from mesh.payments.views.night.stale_adjustments import is_stale_correction
 from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
+from mesh.payments.views.stand_ins import as_stand_in, was_signed
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.workplaces import adjusted_bar, bars_in_night, bars_with_sales, with_bar
 from mesh.payments.views.wristbands.adjustments import adjustment_id
@@ -31,7 +32,6 @@ from mesh.payments.views.wristbands.allowance import is_allowance, void_label
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, paid_out_minor
 from mesh.payments.views.wristbands.replacements import with_predecessors
-from mesh.payments.views.wristbands.stand_ins import as_stand_in, was_signed
 
 REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
 _NO_BAR: Final = "no bar"

@@ -4,21 +4,22 @@ A credit of 20.00 may be a gift, or may make up for a torn top-up of 20.00, whic
 amount tells them apart, so the manager must say which it is whenever the wristband may lack a tap.
 """
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.office.adjustments.plan import CannotAdjust
-from mesh.office.closing.outcome import OPEN, Answers
-from mesh.office.closing.taps import TapRows
 from mesh.office.payouts.planning import event_config
 from mesh.office.traders.gap_nights import assign_nights
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
 from mesh.payments.remedies import SettleDoubts
 from mesh.payments.views.adjusting.search import TapSearch
+from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.lost_devices import lost_devices
+from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.untrusted_reissues import untrusted_partners
 
@@ -50,13 +51,25 @@ def find_known_taps(holdings: Holdings, correction: ManagerAdjustment) -> dict[s
     own = set(with_predecessors(cards, correction.card))
     search = TapSearch(holdings.views, entry_reader(holdings))
     found = search.find(own | untrusted_partners(cards, correction.card), with_posted=True)
-    rows = TapRows(holdings, Answers(), found)
+    together = defaultdict[object, list[UnpostedTaps]](list)
+    for taps in found:  # A gap, a replacement and a torn void may each take two adjustments.
+        draft = taps.draft
+        together[draft.shared_subject if draft.gap in {None, UNFINISHED_TOP_UP} else (draft.card, draft.gap)].append(
+            taps
+        )
+    money = event_config(holdings.views).currency.format
     known = {}
-    for parts in rows.parts:
-        drafts = [taps.draft for taps in assign_nights(holdings, parts, parts[0].draft.night)]
-        if any(_changes_like(correction, draft) for draft in drafts if draft.card in own):
-            row = rows.draft(parts, "", OPEN)
-            known[row.id] = KnownTaps(row.detail, drafts)
+    for parts in together.values():
+        first = parts[0]
+        drafts = [taps.draft for taps in assign_nights(holdings, parts, first.draft.night)]
+        amounts_minor = {minor for draft in drafts if draft.card in own for minor in _changes_like(correction, draft)}
+        if amounts_minor:
+            state = "An interrupted" if first.doubt is Doubt.UNFINISHED else "A missing or untrusted"
+            kind = "credit" if correction.wristband_minor > 0 else "debit"
+            amount = money(max(map(abs, amounts_minor)))
+            place = "an unknown device" if first.device is None else first.device.name
+            detail = f"{state} {kind} of {amount} at {place}, in night {first.draft.night}."
+            known[adjustment_id(first.draft)] = KnownTaps(detail, drafts)
     return known
 
 

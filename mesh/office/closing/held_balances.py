@@ -33,10 +33,10 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.stale_adjustments import stale_adjustments
 from mesh.payments.views.payable import Hold
+from mesh.payments.views.stand_ins import as_stand_in, find_arrivals, is_stand_in
 from mesh.payments.views.tickets.duplicates import all_duplicates, duplicates_on
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.stand_ins import as_stand_in, find_arrivals, is_stand_in
 
 _COUNT_ERROR_SHARE: Final = 0.1
 _IN_DOUBT: Final = _("Adjustments that later entries put in doubt")

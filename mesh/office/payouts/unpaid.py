@@ -2,9 +2,7 @@
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import Final
 
-from mesh.office.closing.open_items import Risk, find_open_items
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import plan_run
 from mesh.office.payouts.selection import StoredClaim, current_claims
@@ -16,13 +14,7 @@ from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
-from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import with_predecessors
-
-_NO_LOSS_TO_GUEST: Final = frozenset(
-    {Risk.REPLACEMENTS, Risk.ALLOWANCES, Risk.TICKETS, Risk.UNVERIFIED, Risk.GUESSED, Risk.REFUNDS, Risk.RESERVATIONS}
-)
-"""These can cost only the venue or a trader. A reservation matters only if it counts as paid out."""
 
 
 def find_unpaid(holdings: Holdings, claims: Sequence[StoredClaim]) -> dict[bytes, int]:
@@ -44,8 +36,7 @@ def find_undecided(holdings: Holdings, claims: Sequence[StoredClaim]) -> dict[by
     any of the guest's wristbands counts, because a credit passes on to the replacement.
     """
     views, read_entry = holdings.views, entry_reader(holdings)
-    if not (claimed := current_claims(claims, views.cards)):
-        return {}
+    claimed = current_claims(claims, views.cards)
     awaited_minor = Counter(unreimbursed_clones(HeldCases(holdings)))
     for top_up in unfinished_top_ups(views):
         # A run lists those of a claimed wristband.
@@ -53,14 +44,10 @@ def find_undecided(holdings: Holdings, claims: Sequence[StoredClaim]) -> dict[by
     for body, *_position in views.cards.adjustments(Reason.CORRECTION):
         if body.note == LOST_PAYOUT_NOTE and body.wristband_minor:  # No entry proves that the guest got that cash.
             awaited_minor[body.card] -= body.wristband_minor
-    at_risk = {item.wristband for item in find_open_items(holdings, ()) if item.risk not in _NO_LOSS_TO_GUEST}
 
     undecided_minor = {}
     for wristband in claimed:
         related = {*with_predecessors(views.cards, wristband), *holders_of(views.cards, wristband)}
-        is_at_risk = not at_risk.isdisjoint(map(wristband_number, related))
-        if is_at_risk or any(
-            card in awaited_minor or assess_payable(views, card, read_entry).holds for card in related
-        ):
+        if any(card in awaited_minor or assess_payable(views, card, read_entry).holds for card in related):
             undecided_minor[wristband] = sum(awaited_minor[card] for card in related)
     return undecided_minor

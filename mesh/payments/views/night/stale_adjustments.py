@@ -14,6 +14,7 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import CancelAdjustment, SettleDoubts, SettleMissingTaps, advise
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import BatchReader
+from mesh.payments.views.stand_ins import find_arrivals, is_stand_in
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.account import WristbandAccount
@@ -21,7 +22,6 @@ from mesh.payments.views.wristbands.adjustments import adjustment_id, latest_adj
 from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import with_predecessors
-from mesh.payments.views.wristbands.stand_ins import find_arrivals, is_stand_in
 from mesh.payments.views.wristbands.statement import AccountStatement
 from mesh.payments.views.wristbands.witnesses import Wristbands
 

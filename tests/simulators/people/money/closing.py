@@ -4,7 +4,10 @@ from functools import partial
 from typing import Final
 
 from gateway.settlement.reports.summary import closing_summary
+from mesh.core.kinds import Kind
 from mesh.office.adjustments.expiry import plan_restoration
+from mesh.office.closing.held_balances import stand_in_outcomes
+from mesh.office.closing.outcome import Answers
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import event_config, plan_run
 from mesh.office.payouts.selection import ClaimStatus, classify_claims
@@ -100,6 +103,9 @@ def decide_truthfully(festival: Festival, step: Step) -> None:
     """The informed manager decides the missing taps, with the commands that override the standard outcomes."""
     adjustments.decide_missing_taps(festival)
     _correct_drawers(festival)
+    for row in list(stand_in_outcomes(festival.office, Answers())):
+        festival.story.append(f"Office confirms '{row.chosen}': {row.detail}")
+        festival.venue.publish(Kind.MANAGER_ADJUSTMENT, *(body for _, body in row.entries))
 
 
 def _overlook_mistyped_top_ups(festival: Festival) -> None:

@@ -463,7 +463,7 @@ def test_command_asks_whether_a_correction_replaces_a_tap(event):
     debit = "adjust", "correct", "30", f"--from=wristband:{event.number}", "--note=beer"
     question = event.command(*debit, code=2)
     tap, _register, no_tap = re.findall(r"--replaces (\w+):", question)
-    assert "Bar A, night 1: purchases EUR 30.00" in question
+    assert "debit of EUR 30.00 at Bar A" in question
     assert "already in the wristband's balance" in event.command(*debit, "--replaces", tap)
     assert "no reader or till is named 'Bar Z'" in event.command(*debit, "--replaces=Bar Z", code=2)
     assert event.books()[0] == 169_00

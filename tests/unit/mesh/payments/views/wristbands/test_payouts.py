@@ -256,3 +256,13 @@ def test_a_correction_stops_the_signed_payout_of_a_replacement(scene):
     assert scene.holds(again) == ()
     scene.correct_payout(payout, 1)
     assert scene.holds(again) == (Hold.OVERDRAWN,)
+
+
+def test_a_corrected_payout_keeps_the_time_of_its_export(scene):
+    scene.release(payout := scene.pay(scene.guest))
+    [exported] = scene.replica().views.cards.payouts.all()
+    scene.reverse(payout, RETURNED)
+    scene.correct_payout(payout, 1)
+    payouts = scene.replica().views.cards.payouts
+    [corrected] = payouts.all()
+    assert payouts.released_ms(corrected) == exported.changed_ms < corrected.changed_ms

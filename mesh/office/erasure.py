@@ -5,19 +5,20 @@ longer asks to pay it, and the balance can expire. So an erasure always names th
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
 from mesh.office.backup_remains import remove_remains
+from mesh.office.closing.open_items import Risk, find_open_items
 from mesh.office.manager import manager_holdings
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.guest_page import GuestPageError, page_errors
 from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.runs import PayoutRefused, short_id
-from mesh.office.payouts.selection import StoredClaim, by_wristband
+from mesh.office.payouts.selection import StoredClaim, by_wristband, current_claims
 from mesh.office.payouts.unpaid import find_undecided, find_unpaid
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.formats.currency import Currency
@@ -25,8 +26,14 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
+from mesh.payments.views.wristbands.replacements import with_predecessors
+from mesh.payments.views.wristbands.untrusted_reissues import untrusted_partners
 
 _BACKUP_NAMES: Final = ("*.age", "*.tar", "*.tar.gz", "*.tgz")
+_NO_LOSS_TO_GUEST: Final = frozenset(
+    {Risk.REPLACEMENTS, Risk.ALLOWANCES, Risk.TICKETS, Risk.UNVERIFIED, Risk.GUESSED, Risk.REFUNDS, Risk.RESERVATIONS}
+)
+"""These can cost only the venue or a trader. A reservation matters only if it counts as paid out."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +102,7 @@ def _plan_erasure(
     wristbands = _select_wristbands(views, groups, request)
     all_unpaid = Counter(find_unpaid(holdings, stored))
     all_unpaid.update(find_undecided(holdings, stored))
+    all_unpaid.update(dict.fromkeys(_find_at_risk(holdings, stored), 0))
     unpaid = {wristband: all_unpaid[wristband] for wristband in wristbands if wristband in all_unpaid}
     kept: dict[bytes, int] = {}
     if request.keep_unpaid:
@@ -116,6 +124,16 @@ def _plan_erasure(
         ids.update(unreadable)
     currency = event_config(views).currency
     return Erasure(currency, sorted(ids), unpaid, kept, max(exported_ms, default=None), has_page)
+
+
+def _find_at_risk(holdings: Holdings, stored: Sequence[StoredClaim]) -> Iterator[bytes]:
+    """Yield the claimed wristbands whose guests are owed more if a decision turns out to be wrong."""
+    cards = holdings.views.cards
+    numbers = {item.wristband for item in find_open_items(holdings, ()) if item.risk not in _NO_LOSS_TO_GUEST}
+    for wristband in current_claims(stored, cards):
+        related = {*with_predecessors(cards, wristband), *untrusted_partners(cards, wristband)}
+        if not numbers.isdisjoint(map(wristband_number, related)):
+            yield wristband
 
 
 def _select_wristbands(views: DeviceViews, claimed: Collection[bytes], request: ErasureRequest) -> list[bytes]:
