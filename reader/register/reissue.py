@@ -148,7 +148,9 @@ async def _reissue(
 ) -> NewOrder:
     statement, number = await _statement(device, card, sighted), wristband_number(card)
     missing, currency = _missing_text(device, statement), _currency(device)
-    held_minor = min(statement.movable_minor, statement.held_back_minor + stale_credit_minor(device.views, card))
+    held_minor = min(
+        statement.movable_minor, statement.held_back_minor + stale_credit_minor(device.views, card, statement)
+    )
     held = _HELD_BACK.format(amount=currency.format(held_minor)) if held_minor else ""
     if not (amount_minor := statement.movable_minor - held_minor):
         reason = held or _why_nothing_moves(device.cards.account(card)).format(number=number)
@@ -233,7 +235,7 @@ async def _record_to_consume(device: Device, card: bytes, statement: AccountStat
 
 def _correct(device: Device, card: bytes, record: bytes, statement: AccountStatement) -> NewOrder:
     number = wristband_number(card)
-    if statement.missing or stale_credit_minor(device.views, card):
+    if statement.missing or stale_credit_minor(device.views, card, statement):
         reason = _("the balance of wristband {number} cannot be synced yet.").format(number=number)
         cause = (
             with_full_stop(_missing_text(device, statement)) if statement.missing else _("Please ask at the office.")

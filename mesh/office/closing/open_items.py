@@ -40,10 +40,10 @@ from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.drawers import counted_late_minor
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.lost_devices import lost_devices
-from mesh.payments.views.night.misdated_spending import find_misdated_repeats, find_misdated_spending
+from mesh.payments.views.night.misdated_spending import find_misdated_spending
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.report import Problem
-from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats, is_credit_withdrawn_since
+from mesh.payments.views.night.stale_adjustments import is_credit_withdrawn_since
 from mesh.payments.views.workplaces import adjusted_bar
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.answers import refused_clones, unreimbursed_clones
@@ -65,10 +65,8 @@ class Risk(StrEnum):
     CASH_PAYOUTS = "cash_payouts"
     BLOCKS = "blocks"
     CLOCKS = "clocks"
-    REPEATS = "repeats"
     REJECTED = "rejected"
     GUESSED = "guessed"
-    CORRECTIONS = "corrections"
     BALANCE_SYNCS = "balance_syncs"
     CANCELLED_TAPS = "cancelled_taps"
     RESERVATIONS = "reservations"
@@ -89,10 +87,8 @@ RISK_LABELS: Final = {
     Risk.CASH_PAYOUTS: "Cash payouts charged to replacements, if a finder took them",
     Risk.BLOCKS: "Spent after a block and not reimbursed, if a finder spent it",
     Risk.CLOCKS: "Spent with lost wristbands while a clock was wrong, if a finder spent it",
-    Risk.REPEATS: "Corrections that match a tap from a wrong clock, if they were for that tap",
     Risk.REJECTED: "Rejected taps, if real; the result already omits your own sales among them",
     Risk.GUESSED: "Sales, refunds and payouts whose seller or kind is a guess",
-    Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",
     Risk.BALANCE_SYNCS: "Lost tills' credits that look like balance syncs, if they were top-ups or refunds",
     Risk.CANCELLED_TAPS: "Recovered taps that include a cancelled one, if the guest was charged for it",
     Risk.RESERVATIONS: "Lost devices' reservations, if they were wrongly released or counted as paid out",
@@ -199,10 +195,6 @@ def _tap_risks(holdings: Holdings, decided: Iterable[tuple[UnpostedTaps, Manager
 
 def _held_balance_risks(holdings: Holdings) -> Iterator[OpenItem]:
     views = holdings.views
-    for correction in cancelled_as_repeats(views):
-        yield _adjusted(Risk.CORRECTIONS, correction, abs(correction.wristband_minor))
-    for correction in find_misdated_repeats(holdings):
-        yield _adjusted(Risk.REPEATS, correction, abs(correction.wristband_minor))
     # Every other device has delivered all of its entries, so it cannot have used the reservation.
     lost = {key_id(device.log_key) for device, _ in lost_devices(holdings)}
     for approval in views.approvals.released_unused(lost):

@@ -26,9 +26,10 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import PeerError
 from mesh.messages import _, join, sentences
 from mesh.office.adjustments.plan import CannotAdjust
+from mesh.office.closing.carry_over import carry_over_outcomes
 from mesh.office.closing.cases import case_outcomes
 from mesh.office.closing.clocks import clock_outcomes
-from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, ticket_outcomes
+from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, stand_in_outcomes, ticket_outcomes
 from mesh.office.closing.interrupted_taps import interrupted_tap_outcomes
 from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, guest_items
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
@@ -65,12 +66,13 @@ from mesh.progress import show_step
 type _Drafter = Callable[[Holdings, Answers, Scope], Iterator[Outcome]]
 
 _STANDARD: Final = Answers()
-_AT_ANY_TIME: Final[Sequence[_Drafter]] = (missing_tap_outcomes, untrusted_sales_outcomes)
+_AT_ANY_TIME: Final[Sequence[_Drafter]] = (missing_tap_outcomes, stand_in_outcomes, untrusted_sales_outcomes)
 _AFTER_THE_END: Final[Sequence[_Drafter]] = (
     interrupted_tap_outcomes,
     reservation_outcomes,
     case_outcomes,
     ticket_outcomes,
+    carry_over_outcomes,
 )
 """While a bar is open or has not synced, its entries may still settle these."""
 _ROUNDS_MAX: Final = 4

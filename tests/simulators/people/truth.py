@@ -198,8 +198,6 @@ class Guest:
     """What a manager has given."""
     allowances: list[Deal] = field(default_factory=list)
     """The deals that gave credit for goods only."""
-    credited_back: int = 0
-    """The wrong debits that a manager undoes with a second correction."""
     borne_for_tills: int = 0
     """What a manager has charged to the venue, because the guest no longer had money that a till never took."""
     claims: bool = True

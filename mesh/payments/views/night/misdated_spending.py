@@ -14,12 +14,8 @@ Suppose that a guest tops up 70.00 at 17:00 and reports the loss at 18:00, and t
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.night_mark import SignOff
 from mesh.payments.entries.transaction import Transaction
-from mesh.payments.views.monitoring.closes import Signed
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.night.stale_adjustments import is_stale_correction, repeats_recovered_tap
 from mesh.payments.views.night.unreliable_times import Stamp, TimeEvidence
 from mesh.payments.views.wristbands.account import index_by_record_read, walk_branch
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
@@ -34,7 +30,6 @@ from mesh.payments.views.wristbands.use_after_block import (
     moving_money,
     unreimbursed_after_block_minor,
 )
-from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,20 +50,6 @@ def find_misdated_spending(holdings: Holdings) -> Iterator[MisdatedSpending]:
     for card in sorted({*cards.case_candidates(), *holdings.views.blocks.all_blocked(cards)}):
         if found := _LostWristband(holdings, evidence, card).assess():
             yield found
-
-
-def find_misdated_repeats(holdings: Holdings) -> Iterator[ManagerAdjustment]:
-    """Yield the corrections that may repeat a recovered tap, but are not stale because a wrong clock dates it later."""
-    views = holdings.views
-    evidence = TimeEvidence(holdings)
-
-    def may_precede(_: Wristbands, card: bytes, tap: Transaction, sign_off: Signed[SignOff]) -> bool:
-        given_up = Stamp(holdings.geneses[sign_off.log_id].certificate, sign_off.time_ms)
-        return evidence.may_follow(given_up, evidence.stamp(card, tap))
-
-    for body in (signed.body for signed in views.cards.adjustments(Reason.CORRECTION)):
-        if repeats_recovered_tap(views, views.cards, body, may_precede) and not is_stale_correction(views, body):
-            yield body
 
 
 class _LostWristband:

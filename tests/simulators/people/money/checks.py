@@ -260,7 +260,7 @@ def _check_guest(
     difference = expired + unloaded - lost - kept
     festival.require_within(difference, doubt + forged, Assertion.DIFFERENCE_NAMED, guest.name, message)
 
-    excused = -doubt + tolerance.for_thefts(guest) + tolerance.for_gifts(guest)
+    excused = -doubt + tolerance.for_thefts(guest)
     excused += Excuse.NEVER_CLAIMED.up_to(tolerance.unexpired(guest))
     for band in guest.wristbands:
         if excuse := tolerance.excuse_for_expiry(guest, band):

@@ -85,7 +85,7 @@ def named_thefts(festival: Festival, journal: EventJournal) -> Counter[Guest]:
     named = named_risks(festival)
     is_named = journal.risks[Risk.CLOCKS] == sum(named.values())
     festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits what was spent while a clock was wrong")
-    doubts_clock = journal.risks[Risk.CLOCKS] or journal.risks[Risk.REPEATS]
+    doubts_clock = journal.risks[Risk.CLOCKS]
     festival.require(festival.has_stopped_clock or not doubts_clock, Assertion.JOURNAL_TRUE, "all clocks were right")
     thefts = Counter[Guest]()
     for guest, band in festival.wristbands():

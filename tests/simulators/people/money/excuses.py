@@ -27,7 +27,6 @@ class Excuse(Enum):
     FORGED_SALE = auto()
     CASHLESS_CREDIT = auto()
     LOST_REPLACEMENT = auto()
-    CANCELLED_CORRECTION = auto()
     STALE_READER = auto()
     # Between sellers
     UNKNOWN_SELLER = auto()

@@ -87,6 +87,7 @@ DURING: Final = {
         "partition@A buy@A lose@A check_balance",
         "partition@A buy@A buy@A lose@A buy write_off find",
         "partition@A top_up@A buy@A lose@A check_balance write_off buy post_missing_taps",
+        "partition@A top_up@A lose@A write_off make_up_for_top_up buy find",
         "partition@A top_up@A!ac lose@A buy",
         "partition@A pay_out@A lose@A check_balance",
         "partition@A buy@A lose@A revoke buy find",

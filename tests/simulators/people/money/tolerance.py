@@ -137,10 +137,6 @@ class Tolerance:
         """Return the invented taps that may appear as both takings and a loss, although nobody is paid for them."""
         return {}  # They are among the unproven ones.
 
-    def for_gifts(self, guest: Guest) -> Margin:
-        """Return how much of the manager's gifts the guest may lack."""
-        return Margin()
-
     def for_replaced(self, guest: Guest) -> Margin:
         """Return what may be paid for replaced wristbands, whatever their replacements owe."""
         return Margin()
@@ -241,7 +237,6 @@ class NamedTolerance(Tolerance):
         self._guessed = {deal for deal in torn if deal.trader}
         """Traders' torn refunds, which the organiser bears if they look like returned cups."""
         self._guessed_cents = journal.risks[Risk.GUESSED]
-        self._cancelled_cents = journal.risks[Risk.CORRECTIONS]
         self._clones = unreimbursed_clones(HeldCases(festival.office))
         is_named = journal.risks[Risk.CLONES] == sum(self._clones.values())
         festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits clones that were not reimbursed")
@@ -262,12 +257,10 @@ class NamedTolerance(Tolerance):
         return super().without_receipt(deal for deal in deals if deal in self._lost)
 
     def for_guest(self, guest: Guest) -> Margin:
-        cancelled = min(guest.credited_back, self._cancelled_cents)  # Either of the two may match a recovered tap.
         voided = min(self._refunded_beside_torn_voids(guest), self._voided_cents)
         return (
             super().for_guest(guest)
             + Excuse.CASHLESS_CREDIT.within(self._taken_for_top_ups(guest.deals))
-            + Excuse.CANCELLED_CORRECTION.either_way(cancelled)
             + Excuse.HIDDEN_VOID.up_to(voided)
         )
 
@@ -338,10 +331,6 @@ class NamedTolerance(Tolerance):
         if guest.claims and band.replaced_by in lost:
             return Excuse.LOST_REPLACEMENT
         return super().excuse_for_expiry(guest, band)
-
-    def for_gifts(self, guest: Guest) -> Margin:
-        """The closing cancels a gift that has the amount of a recovered tap."""
-        return Excuse.CANCELLED_CORRECTION.up_to(min(guest.promised, self._cancelled_cents))
 
     def _counts(self, deal: Deal) -> bool:
         """Even before its cutoff, a revoked device's word does not prove that a wristband was copied."""
