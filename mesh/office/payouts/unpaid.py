@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import plan_run
 from mesh.office.payouts.selection import StoredClaim, current_claims
+from mesh.office.traders.lost_tills import LOST_PAYOUT_NOTE
+from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.payable import assess_payable
@@ -39,6 +41,9 @@ def find_undecided(holdings: Holdings, claims: Sequence[StoredClaim]) -> dict[by
     for top_up in unfinished_top_ups(views):
         # A run lists those of a claimed wristband.
         awaited_minor[top_up.tap.card] += 0 if top_up.tap.card in claimed else top_up.tap.amount_minor
+    for body, *_position in views.cards.adjustments(Reason.CORRECTION):
+        if body.note == LOST_PAYOUT_NOTE and body.wristband_minor:  # No entry proves that the guest got that cash.
+            awaited_minor[body.card] -= body.wristband_minor
 
     undecided_minor = {}
     for wristband in claimed:

@@ -1,12 +1,13 @@
 """The end of every history: the manager does what the office asks for, and no guest comes back to a reader."""
 
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from gateway.settlement.reports.summary import closing_summary
 from mesh.core.kinds import Kind
 from mesh.office.adjustments.expiry import plan_restoration
+from mesh.office.closing.held_balances import stand_in_outcomes
+from mesh.office.closing.outcome import Answers
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import event_config, plan_run
 from mesh.office.payouts.selection import ClaimStatus, classify_claims
@@ -15,7 +16,6 @@ from mesh.office.traders.accounts import Accounts
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.statement import Contents
-from mesh.payments.views.night.stale_adjustments import repeats_recovered_tap
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.simulators.people.money import (
     adjustments,
@@ -70,7 +70,6 @@ def settle(festival: Festival) -> None:
         _overlook_mistyped_top_ups(festival)
     else:
         decide_truthfully(festival, _NO_STEP)
-        _confirm_corrections(festival)
     for _ in range(_ROUNDS_MAX):
         if festival.is_hurried:
             hurried.confirm_outcomes(festival, _NO_STEP)
@@ -104,6 +103,9 @@ def decide_truthfully(festival: Festival, step: Step) -> None:
     """The informed manager decides the missing taps, with the commands that override the standard outcomes."""
     adjustments.decide_missing_taps(festival)
     _correct_drawers(festival)
+    for row in list(stand_in_outcomes(festival.office, Answers())):
+        festival.story.append(f"Office confirms '{row.chosen}': {row.detail}")
+        festival.venue.publish(Kind.MANAGER_ADJUSTMENT, *(body for _, body in row.entries))
 
 
 def _overlook_mistyped_top_ups(festival: Festival) -> None:
@@ -135,16 +137,6 @@ def _correct_drawers(festival: Festival) -> None:
         crew.deduct_lost_allowances(festival, guest)
 
 
-def _confirm_corrections(festival: Festival) -> None:
-    """The office asks about a gift that happens to have the amount of a recovered tap."""
-    views = festival.office.views
-    doubted = [one.body for one in views.cards.adjustments() if repeats_recovered_tap(views, views.cards, one.body)]
-    if doubted:
-        festival.venue.publish(
-            Kind.MANAGER_ADJUSTMENT, *(replace(one, number=one.number + 1).encode() for one in doubted)
-        )
-
-
 def _follow_up_claims(festival: Festival) -> None:
     """Guests claim with each number that was not replaced, and again if the page asks them to."""
     for held in plan_run(festival.office, festival.claims).held:
@@ -162,7 +154,7 @@ def _follow_up_claims(festival: Festival) -> None:
             festival.adjust("adjust restore", partial(plan_restoration, wristband=wristband_number(held.wristband)))
     # Only once there is a balance does the office ask whether the claim for a lost wristband is its owner's.
     for held in plan_run(festival.office, festival.claims).held:
-        if ClaimHold.LOST_WRISTBAND in held.reasons:
+        if {ClaimHold.LOST_WRISTBAND, ClaimHold.POSSIBLE_REPLACEMENT}.intersection(held.reasons):
             payouts.reject_claims(festival, held.wristband)
 
 
