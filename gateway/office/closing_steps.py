@@ -161,6 +161,9 @@ def _expire(state: ClosingState) -> Step:
     if Account.GUESTS in journal.open_accounts():
         owed = journal.summary.currency.format(journal.summary.owed_to_guests_minor)
         return Step(Status.AVAILABLE, f"Guests are owed {owed}. Wait for the deadline for claims.")
+    if unattributed_minor := -journal.balances()[Account.UNATTRIBUTED]:
+        owed = journal.summary.currency.format(unattributed_minor)
+        return Step(Status.AVAILABLE, f"Unknown guests are owed {owed}. Wait for the deadline for claims.")
     if journal.spent_expired_minor and not journal.has_unsigned_outcomes:
         spent = journal.summary.currency.format(journal.spent_expired_minor)
         return Step(Status.CHECK, f"{spent} counts as both expired and lost. Expire balances again.")

@@ -59,7 +59,7 @@ class TotalsPreview:
         else:
             yield "No money is missing."
         if surplus_minor > 0 and has_lost_till(self.journal.lost_devices):
-            yield "It may be owed to guests, for top-ups that a lost till never synced. Summary will list it as a risk."
+            yield "A lost till may have taken it for top-ups, so it stays owed to unknown guests until it expires."
         elif surplus_minor and self.journal.lost_devices:
             yield "A lost device can explain it, by payments that never synced or by a replaced wristband."
         if self.journal.has_unsigned_outcomes or self.journal.summary.finality.is_provisional:

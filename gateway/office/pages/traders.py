@@ -19,7 +19,7 @@ from mesh.errors import LocalError
 from mesh.office.traders import actions, drafts, text
 from mesh.office.traders.book import TraderBook, payment_id
 from mesh.office.traders.figures import amount_due
-from mesh.office.traders.lost_tills import find_lost_tills, group_by_drawer
+from mesh.office.traders.lost_tills import countable_tills, group_by_drawer
 from mesh.office.traders.office import Presentation, TraderOffice, at_office
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.bars import bar_serial
@@ -55,7 +55,7 @@ def traders(visit: Visit) -> Page:
         nights = replica.report.nights
         registers = [device for device in replica.holdings.views.devices.all() if device.roles & SELLING]
         alone = [device for device in registers if drafts.is_outlet(replica.holdings.views, book.bars, device)]
-        lost = group_by_drawer(find_lost_tills(replica.holdings, book).values())
+        lost = group_by_drawer(countable_tills(replica.holdings, book))
     labels, bars = register_labels(registers), defaultdict[str | None, list[str]](list)
     choices = {bar.name: bar.name for bar in book.bars.records} | {
         device.fingerprint: labels[device.serial] for device in alone

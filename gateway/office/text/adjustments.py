@@ -121,7 +121,16 @@ def manual_adjustments(plan: AdjustmentPlan) -> dict[str, tuple[str, ...]]:
 def signed_text(plan: AdjustmentPlan) -> str:
     if plan.summary:
         return plan.summary
-    return f"Signed {format_count(len(plan.adjustments), 'adjustment')}." if plan.adjustments else "Nothing was signed."
+    signed = f"Signed {format_count(len(plan.adjustments), 'adjustment')}." if plan.adjustments else ""
+    return "Nothing was signed." if plan.is_empty else f"{signed} {_unattributed_text(plan)}".strip()
+
+
+def _unattributed_text(plan: AdjustmentPlan) -> str:
+    if plan.unattributed is None:
+        return ""
+    if not plan.unattributed.amount_minor:
+        return "Restored the debt to unknown guests."
+    return f"In all, {plan.currency.format(plan.unattributed.amount_minor)} of the debt to unknown guests has expired."
 
 
 def summarise_adjustments(plan: AdjustmentPlan) -> str:
@@ -142,7 +151,8 @@ def summarise_adjustments(plan: AdjustmentPlan) -> str:
     ]
     reasons = "; ".join(sorted({_reason_label(body).lower() for body in plan.adjustments}))
     effect = format_list(effects, _EFFECTS_NAMED_MAX) or (guests if cards else party_label(plan, plan.adjustments[0]))
-    return f"Signed {format_count(len(plan.adjustments), 'adjustment')} ({reasons}): {effect}."
+    signed = f"Signed {format_count(len(plan.adjustments), 'adjustment')} ({reasons}): {effect}."
+    return f"{signed} {_unattributed_text(plan)}".strip()
 
 
 def plan_document(plan: AdjustmentPlan) -> dict[str, Json]:
@@ -165,5 +175,6 @@ def plan_document(plan: AdjustmentPlan) -> dict[str, Json]:
         "currency": plan.currency.code,
         "adjustments": [fields(one) for one in plan.adjustments],
         "undecided": [{**fields(one.draft), "doubt": one.doubt} for one in plan.undecided],
+        "unattributed_expired_minor": None if plan.unattributed is None else plan.unattributed.amount_minor,
         "notes": list(plan.notes),
     }

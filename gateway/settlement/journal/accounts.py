@@ -38,7 +38,9 @@ class Account(StrEnum):
     BANK = "Bank"
     BY_HAND = "Paid by hand"
     SUSPENSE = "In suspense"
+    WITH_TRADERS = "Excess in traders' lost tills"
     GUESTS = "Owed to guests"
+    UNATTRIBUTED = "Owed to unknown guests"
     PENDING = "Transfers not yet exported"
     CARD_REFUNDS = "Card refunds due"
     UNLOADED = "Ticket credit never loaded"
@@ -50,6 +52,7 @@ class Account(StrEnum):
 
 DEBTS: Final = {
     Account.GUESTS: "pay the guests, or reject their claims and let the balances expire",
+    Account.UNATTRIBUTED: "make a correction from the lost till for each top-up receipt, and let the rest expire",
     Account.CARD_REFUNDS: "refund the voided card top-ups at their tills",
     Account.UNLOADED: "refund the unused ticket credit in the shop, and import its list again",
     Account.TRADERS: "settle with the traders, and record those payments",

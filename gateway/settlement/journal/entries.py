@@ -12,7 +12,7 @@ from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsRepor
 from gateway.settlement.journal.accounts import Account, parent_of
 from gateway.settlement.journal.draft import Heading, JournalDraft, JournalEntry, due_to, is_item, sum_balances
 from gateway.settlement.journal.interrupted_returns import find_interrupted_returns
-from gateway.settlement.journal.lost_devices import UnknownAmounts, find_surpluses, find_unknown_amounts
+from gateway.settlement.journal.lost_devices import UnknownAmounts, find_unknown_amounts, has_lost_till
 from gateway.settlement.journal.totals import (
     TotalsCheck,
     cash_and_card,
@@ -22,6 +22,7 @@ from gateway.settlement.journal.totals import (
     sum_kept_payments,
 )
 from gateway.settlement.journal.traders import TraderEntries
+from gateway.settlement.journal.unattributed import find_excesses, post_unattributed
 from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.summary import ClosingSummary, is_plain_load, replica_summary
 from mesh.core.certificate import DeviceCertificate
@@ -64,6 +65,8 @@ class EventJournal:
     withdrawn_minor: int
     """The ticket credit that imports have cancelled. Only the shop knows whether it has been refunded."""
     totals: TotalsCheck
+    unattributed_minor: int
+    """The debt to unknown guests, including what has expired."""
     lost_devices: Sequence[LostDevice]
     unknown_amounts: UnknownAmounts
     interrupted_returns: Sequence[DeviceCertificate]
@@ -113,7 +116,8 @@ def build_journal(
     builder.post_payouts()
     builder.post_closing(summary)
     lost = lost_devices(holdings)
-    totals = builder.post_cash_received(recorded, has_lost_device=bool(lost))
+    totals = builder.post_cash_received(recorded, lost)
+    unattributed_minor = post_unattributed(draft, holdings, find_excesses(holdings, sellers.book))
     last_night = holdings.views.closes.last_night()
     overdrawn = {card for card, loss, _ in money.wristbands.losses if loss.account is LossAccount.LOSS}
     return EventJournal(
@@ -122,10 +126,11 @@ def build_journal(
         last_night=last_night,
         withdrawn_minor=sum(imported.withdrawn_minor for imported in holdings.views.tickets.imported()),
         totals=totals,
+        unattributed_minor=unattributed_minor,
         lost_devices=lost,
         unknown_amounts=find_unknown_amounts(lost, sellers),
         interrupted_returns=find_interrupted_returns(holdings.views, sellers),
-        open_items=find_open_items(holdings, reporter.undecided, find_surpluses(totals, lost, lost_tills.values())),
+        open_items=find_open_items(holdings, reporter.undecided),
         awaits_lost_tills=any(till.credits.awaits_takings for till in lost_tills.values()),
         unsold_returns_minor=0 if summary.finality.is_provisional else unsold_returns_minor(holdings.views),
         spent_expired_minor=sum(spent_expired_minor(holdings.views.cards.account(card)) for card in overdrawn),
@@ -171,12 +176,12 @@ class _Builder:
             for item in merge_postings(items):
                 self._draft.post_item(heading, item, holder)
 
-    def post_cash_received(self, recorded: CashAndCard, *, has_lost_device: bool) -> TotalsCheck:
-        """Post the treasurer's totals, or until there are any, the drawers' counts. This must come last."""
+    def post_cash_received(self, recorded: CashAndCard, lost: Sequence[LostDevice]) -> TotalsCheck:
+        """Post the treasurer's totals, or until there are any, the drawers' counts. All takings must be posted."""
         shifts = list(filter(self._is_organisers, self._money.shifts))
         kept = sum_kept_payments(self._holdings, self._sellers)
         has_unseen_money = (
-            has_lost_device or kept.has_card_payment or has_money_outside_drawers(self._takings, self._sellers)
+            bool(lost) or kept.has_card_payment or has_money_outside_drawers(self._takings, self._sellers)
         )
         check = TotalsCheck(
             stated=self._views.takings.latest(),
@@ -190,7 +195,7 @@ class _Builder:
             for shift in shifts:
                 self._post_count(shift)
         else:
-            post_totals(self._draft, check, check.stated.received)
+            post_totals(self._draft, check, check.stated.received, has_lost_till=has_lost_till(lost))
         return check
 
     def _is_organisers(self, shift: DrawerShift) -> bool:

@@ -1,22 +1,17 @@
 """What guests and traders may lack because of entries that never synced (spec/journal.md, "Lost devices"). No I/O.
 
-Suppose that a guest tops up 50.00 at an offline till, which then dies, and that she taps nowhere else. No log shows
-her top-up, but its cash makes a surplus of 50.00 in the totals. That stays in its account, and is named as a risk.
-
-A surplus is only a lower bound. If 30.00 is missing from any drawer, the surplus is 20.00, and if the lost till's
-drawer is gone too, there is none. Refunds and wristband sales move no cash at all. So the verdict also says which
-amounts are unknown, and at which devices.
+The money that such top-ups leave over (:mod:`.unattributed`) is only a lower bound. If a guest paid 50.00, and 30.00 is
+missing from any drawer, the surplus is 20.00. If the lost till's drawer is gone too, there is none. Refunds and
+wristband sales move no cash at all. So the verdict also says which amounts are unknown, and at which devices.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import Final
 
-from gateway.settlement.journal.totals import TotalsCheck
 from gateway.settlement.reports.sellers import Sellers
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
-from mesh.office.traders.lost_tills import LostTill
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.views.night.lost_devices import LostDevice
 
@@ -42,15 +37,6 @@ type UnknownAmounts = Mapping[Unsynced, Sequence[DeviceCertificate]]
 
 def has_lost_till(lost: Iterable[LostDevice]) -> bool:
     return any(Role.TILL in device.roles for device, _ in lost)
-
-
-def find_surpluses(totals: TotalsCheck, lost: Iterable[LostDevice], traders_tills: Iterable[LostTill]) -> Iterator[int]:
-    """Yield the money that arrived beyond what the logs and wristbands show, if guests may have paid it for top-ups."""
-    if totals.stated is not None and has_lost_till(lost):
-        yield max(0, totals.surplus_minor(totals.stated.received))
-    for till in traders_tills:
-        # What it took for rejected credits is among the risks already.
-        yield max(0, (till.credits.taken_minor or 0) - till.credits.total_minor)
 
 
 def find_unknown_amounts(lost: Iterable[LostDevice], sellers: Sellers) -> UnknownAmounts:

@@ -142,11 +142,8 @@ def journal_caveats(journal: EventJournal) -> Iterator[str]:
     """Yield the sentences that qualify finished books: the sum of the risks, and what no figure can bound."""
     currency, risks = journal.summary.currency, journal.risks
     if risk_minor := sum(risks.values()):
-        # Two risks may be the same money, such as a rejected top-up and the surplus that it left.
         risk = currency.format(risk_minor)
         yield f"What the logs cannot prove may have cost you, or may still cost you, up to {risk}."
-    if surplus_minor := risks[Risk.SURPLUS]:
-        yield f"That includes a surplus of {currency.format(surplus_minor)}, which may be owed to guests."
     if journal.unknown_amounts:
         places = (
             f"{UNSYNCED_LABELS[kind]} at {format_list([device.name for device in devices], _NAMES_MAX)}"

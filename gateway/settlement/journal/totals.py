@@ -129,16 +129,18 @@ def cash_and_card(draft: JournalDraft) -> CashAndCard:
     return CashAndCard(balances[Account.CASH] + balances[Account.CASH_MOVED], balances[Account.CARDS])
 
 
-def post_totals(draft: JournalDraft, check: TotalsCheck, received: CashAndCard) -> None:
+def post_totals(draft: JournalDraft, check: TotalsCheck, received: CashAndCard, *, has_lost_till: bool) -> None:
     """Clear the unverified money, and post one difference. A card payment that was entered as cash makes none.
 
     A kept payment stays unverified until a manager decides on its top-up.
     """
     moved_minor = sum_balances(draft.entries())[Account.CASH_MOVED]
+    surplus_minor = check.surplus_minor(received)
+    remainder = Account.UNATTRIBUTED if has_lost_till and surplus_minor > 0 else Account.DRAWERS
     for description, debit, credit, amount_minor in (
         ("Totals: cash outside the drawers", Account.CASH, Account.CASH_MOVED, moved_minor),
         ("Totals: cash", Account.CASH, Account.UNVERIFIED, received.cash_minor - check.expected.cash_minor),
         ("Totals: card payments", Account.CARDS, Account.UNVERIFIED, received.card_minor - check.expected.card_minor),
-        ("Totals: difference", Account.UNVERIFIED, Account.DRAWERS, check.surplus_minor(received)),
+        ("Totals: difference", Account.UNVERIFIED, remainder, surplus_minor),
     ):
         draft.post(draft.at_end(description), amount_minor, debit=debit, credit=credit)

@@ -115,12 +115,16 @@ class TraderEntries:
                 self._draft.post(heading, body.top_ups_minor, debit=due_to(holder), credit=Account.UNVERIFIED)
 
     def _post_lost_tills(self, lost_tills: Iterable[LostTill]) -> None:
-        """The adjustments debit a trader with all reconstructed credits. Give back what its till did not take."""
+        """The adjustments debit a trader with all reconstructed credits. Give back what its till did not take.
+
+        What it took beyond them, as for rejected top-ups, is not the organiser's.
+        """
         for till in lost_tills:
             if till.credits.taken_minor is not None:
                 heading = self._draft.at_end("Difference at a lost till", till.night)._replace(seller=till.trader)
                 shortfall_minor = till.credits.reconstructed_minor - till.credits.taken_minor
-                self._draft.post(heading, shortfall_minor, debit=Account.DRAWERS, credit=due_to(till.trader))
+                account = Account.DRAWERS if shortfall_minor > 0 else Account.UNATTRIBUTED
+                self._draft.post(heading, shortfall_minor, debit=account, credit=due_to(till.trader))
 
     def _post_commission(self) -> None:
         """Post each trader's commission, which is rounded once per night (spec/statement.md, "Amounts")."""

@@ -1,15 +1,13 @@
 """Move the balances that nobody has claimed to the venue, or restore them."""
 
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Container, Iterable
+from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from mesh.core.text import format_list
 from mesh.messages import join
-from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, adjust, make_plan
-from mesh.office.payouts.claims import open_claims
-from mesh.office.payouts.guest_page import page_errors
+from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, make_plan
 from mesh.office.payouts.planning import closing_obstacles, event_config
 from mesh.office.payouts.selection import StoredClaim, current_claims
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
@@ -30,23 +28,11 @@ from mesh.payments.views.wristbands.replacements import previous_wristbands
 from mesh.payments.views.wristbands.untrusted_reissues import find_left_behind
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.progress import track
-from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.system.runtime import unix_ms
 
 _SUBJECT: Final = bytes(HASH_PREFIX_BYTES)
 """A wristband has one expiry, whichever office signs it."""
 _NUMBERS_SHOWN: Final = 5
-
-
-def expire_balances(
-    venue: Path, review: Callable[[AdjustmentPlan], None], page: str | None = None, *, use_page: bool
-) -> AdjustmentPlan:
-    """Fetch new claims, and sign the expiry of the unclaimed balances. Blocks."""
-    open_authority(venue / AUTHORITY_DIRECTORY).require_up_to_date()
-    with open_claims(venue, page, use_page=use_page) as claims:
-        with page_errors("Nothing was signed"):
-            claims.fetch()
-        # The claims are loaded only for the plan, so that signing has their memory.
-        return adjust(venue, lambda holdings: plan_expiry(holdings, claims.store.load()), review)
 
 
 def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> AdjustmentPlan:
@@ -136,4 +122,7 @@ def plan_restoration(holdings: Holdings, wristband: str | None = None) -> Adjust
     if spent_minor:
         notes.append(f"Another {money(spent_minor)} pays for debits that were posted after the expiry.")
     cancellations = [expiry.cancelled() for expiry in expiries]
-    return make_plan(holdings.views, cancellations, notes=notes)
+    unattributed = None if wristband else holdings.views.unattributed.draft(None, 0, unix_ms())
+    if unattributed is not None:
+        notes.append("It also restores the debt to unknown guests of lost tills.")
+    return replace(make_plan(holdings.views, cancellations, notes=notes), unattributed=unattributed)

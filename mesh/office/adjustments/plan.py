@@ -10,6 +10,7 @@ from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.unattributed import Unattributed
 from mesh.payments.formats.currency import Currency
 from mesh.payments.remedies import Refusal
 from mesh.payments.views.adjusting.unposted import UnpostedTaps
@@ -35,10 +36,19 @@ class AdjustmentPlan:
     notes: Sequence[str] = ()
     summary: str = ""
     """Who gets what, if the amounts alone do not say so."""
+    unattributed: Unattributed | None = None
+    """The expiry of the debt to unknown guests, or its cancellation."""
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.adjustments and self.unattributed is None
 
     @property
     def entries(self) -> list[tuple[Kind, bytes]]:
-        return [(body.kind, body.encode()) for body in self.adjustments]
+        entries = [(body.kind, body.encode()) for body in self.adjustments]
+        if self.unattributed is not None:
+            entries.append((Kind.UNATTRIBUTED, self.unattributed.encode()))
+        return entries
 
 
 type Draft = Callable[[Holdings], AdjustmentPlan]
@@ -79,7 +89,7 @@ def adjust(venue: Path, draft: Draft, review: Callable[[AdjustmentPlan], None]) 
         plan = draft(holdings)
     del holdings  # Signing loads the views again.
     review(plan)
-    if plan.adjustments:
+    if not plan.is_empty:
         as_manager(venue, partial(append_entries, entries=plan.entries))
     return plan
 

@@ -6,6 +6,7 @@ The default believes whatever no thief can have made. The first rule that applie
 | If | Default | Because |
 |---|---|---|
 | a device in service may have the entry | leave open | it may still deliver the tap, or abort it |
+| a register read the record before any theft | accept | no thief had a key yet (:mod:`.before_theft`) |
 | a stolen key could have made the tap | reject | a thief can invent both credits and sales |
 | a stolen key could have added a credit before it | accept only purchases | an honest record proves only its own tap |
 | otherwise | accept | an honest device wrote the record |
@@ -16,6 +17,7 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from mesh.messages import Message, _, join, sentences
+from mesh.office.closing.before_theft import TheftTimes
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope, as_entries
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import closing_obstacles, event_config
@@ -57,11 +59,15 @@ def missing_tap_outcomes(holdings: Holdings, answers: Answers, only: Scope = Non
         return
     is_complete = not any(closing_obstacles(holdings))
     lost = lost_serials(views, find_nights(views))
+    thefts = TheftTimes(holdings)
     for parts in rows.parts:
         first = parts[0]
-        is_cleared = bool(first.suspects) and first.suspects.issubset(answers.not_stolen)
+        suspects = first.suspects - thefts.find_cleared(parts)
+        is_cleared = bool(first.suspects) and suspects.issubset(answers.not_stolen)
         if first.doubt is Doubt.IN_SERVICE or not (is_complete or _needs_no_other_device(first, lost)):
             yield rows.draft(parts, _AWAITED, OPEN, _("Sync every device, or write it off."))
+        elif first.suspects and not suspects:
+            yield rows.draft(parts, _LOST, Verdict.ACCEPT, _("A register read this before any device went missing."))
         elif first.doubt in {Doubt.STOLEN_KEY, Doubt.UNTRUSTED}:
             is_accepted = is_cleared or all(_was_accepted(holdings, taps.draft) for taps in parts)
             yield rows.draft(parts, _SUSPECT, Verdict.ACCEPT if is_accepted else Verdict.REJECT)

@@ -67,11 +67,11 @@ def _draft_corrections(holdings: Holdings) -> Iterator[tuple[BarNight, ManagerAd
     views = holdings.views
     book = TraderBook.of(views)
     decided = {signed.body.subject: signed.body for signed in views.cards.account(NO_WRISTBAND).adjustments}
-    serials = {*_untrusted_serials(holdings), *(body.serial for body in decided.values() if body.note == _NOTE)}
+    serials = {*untrusted_serials(holdings), *(body.serial for body in decided.values() if body.note == _NOTE)}
     if not (serials and book.traders()):
         return
     reader = BarNightReader(holdings, local_day)
-    for bar, bar_night, trader in _read_registers(reader, book, serials):
+    for bar, bar_night, trader in read_registers(reader, book, serials):
         draft = _draft_correction(reader, bar, bar_night, trader)
         earlier = decided.get(draft.subject)
         if earlier is None:
@@ -81,7 +81,7 @@ def _draft_corrections(holdings: Holdings) -> Iterator[tuple[BarNight, ManagerAd
             yield bar_night, replace(draft, number=earlier.number + 1)
 
 
-def _untrusted_serials(holdings: Holdings) -> Iterator[int]:
+def untrusted_serials(holdings: Holdings) -> Iterator[int]:
     """Read only the end of each suspect log: most revoked devices have nothing after their cutoff."""
     trust = holdings.views.trust
     for log_id, genesis in holdings.geneses.items():
@@ -91,7 +91,7 @@ def _untrusted_serials(holdings: Holdings) -> Iterator[int]:
                 yield genesis.certificate.serial
 
 
-def _read_registers(
+def read_registers(
     reader: BarNightReader, book: TraderBook, serials: Container[int | None]
 ) -> Iterator[tuple[str, BarNight, Trader | None]]:
     def holder(serial: int, night: int, bar: str) -> str:

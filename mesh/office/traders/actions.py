@@ -15,11 +15,12 @@ from mesh.office.traders import drafts, text
 from mesh.office.traders.accounts import Accounts
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import Trader, payment_id
-from mesh.office.traders.lost_tills import LostTill, divide_count, find_lost_tills, group_by_drawer
+from mesh.office.traders.lost_tills import LostTill, countable_tills, divide_count, find_lost_tills, group_by_drawer
 from mesh.office.traders.office import Issue, Presentation, TraderOffice, local_day, today
 from mesh.office.traders.review import describe_debt_change, review_assignment
 from mesh.payments.entries.takings import CashAndCard, TillNight
 from mesh.payments.entries.trader import Assignment
+from mesh.payments.entries.unattributed import Unattributed
 from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.remedies import AssignBars, Caution, advise, option
 from mesh.payments.views.config.automerge_document import ConfigEdit
@@ -195,7 +196,7 @@ async def record_count(
     cash_minor, float_minor, card_minor = (
         parse_typed_amount(currency, amount, maximum_minor=TOTAL_MINOR_MAX) for amount in (cash, cash_float, card)
     )
-    drawers = group_by_drawer(find_lost_tills(office.sales, office.book).values())
+    drawers = group_by_drawer(countable_tills(office.sales, office.book))
     nights = _select_lost_till(office, name, night, drawers)
     (account,) = Accounts(BarNightReader(office.sales, local_day), office.book, {nights[0].trader}).traders
     received_minor = cash_minor - float_minor + card_minor
@@ -210,10 +211,13 @@ async def record_count(
     if difference_minor > 0:
         surplus = money(difference_minor)
         lines.append(f"{surplus} is more than wristbands show. It may be from unsynced sales, so the trader keeps it.")
-        lines.append("It may also be from top-ups that no wristband showed again, which guests may yet ask for.")
+        lines.append("It may also be from top-ups, so it is owed to unknown guests until balances expire.")
     elif difference_minor < 0:
         lines.append(Caution(f"Warning: the till is {money(-difference_minor)} short of that. Check the amounts."))
-    return await _sign_takings(office, dict(zip(nights, taken_minor, strict=True)), lines, review)
+    count = office.sales.views.unattributed.draft(
+        TillNight(nights[0].device.serial, nights[0].night), received_minor, unix_ms()
+    )
+    return await _sign_takings(office, dict(zip(nights, taken_minor, strict=True)), lines, review, count)
 
 
 async def record_taken(
@@ -250,7 +254,11 @@ def _select_lost_till(
 
 
 async def _sign_takings(
-    office: TraderOffice, taken: Mapping[LostTill, int], preamble: Sequence[str], review: Review
+    office: TraderOffice,
+    taken: Mapping[LostTill, int],
+    preamble: Sequence[str],
+    review: Review,
+    count: Unattributed | None = None,
 ) -> list[str]:
     """Sign what one till took in each of these nights. `review` gets the effect first."""
     money, trader = office.config.currency.format, next(iter(taken)).trader
@@ -274,7 +282,7 @@ async def _sign_takings(
         )
         for till, amount_minor in taken.items()
     )
-    await office.sign(filter(None, records))
+    await office.sign(filter(None, [*records, count]))
     return [*lines, "Issue a new statement. To correct the amount, record it again."]
 
 

@@ -12,18 +12,21 @@ from typing import Final, NamedTuple
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.office.traders.book import TraderBook
-from mesh.office.traders.figures import LostCredits
+from mesh.office.traders.figures import Figures, LostCredits
 from mesh.office.traders.statement import BarNight
+from mesh.office.traders.top_up_credits import open_night
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.takings import CashAndCard, TillNight
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.adjusting.search import find_decided
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.adjustments import night_adjustments
 from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
-from mesh.payments.views.workplaces import adjusted_bar
+from mesh.payments.views.workplaces import adjusted_bar, bars_in_night
 
 LOST_PAYOUT_NOTE: Final = "Paid out at a lost till"
 """Marks the closing's correction for a cash payout, which takes back no credit."""
@@ -54,6 +57,7 @@ def find_lost_tills(holdings: Holdings, book: TraderBook) -> dict[TillNight, Los
     devices: dict[int | None, DeviceCertificate] = {device.serial: device for device in views.devices.all()}
     credits_minor = Counter[TillNight]()
     bars: dict[TillNight, str] = {}
+    corrected_minor = Counter[int]()
     for night, _, _, _, body in night_adjustments(views, nights, Reason.MISSING_TAPS, Reason.CORRECTION):
         if (device := devices.get(body.serial)) is None:
             continue
@@ -63,6 +67,8 @@ def find_lost_tills(holdings: Holdings, book: TraderBook) -> dict[TillNight, Los
             bars[till] = adjusted_bar(views, device, body)
         elif body.reason is Reason.CORRECTION and body.top_ups_minor < 0 and body.note != LOST_PAYOUT_NOTE:
             credits_minor[till] += body.top_ups_minor  # The trader must not get this back a second time.
+        elif body.reason is Reason.CORRECTION and rules_of(views.money_rules()).attributes_lost_taps:
+            corrected_minor[device.serial] += max(0, body.top_ups_minor)
     credits_minor = +credits_minor
     rejected_minor = Counter[TillNight]()
     for draft in _rejected_credits(holdings):
@@ -71,11 +77,32 @@ def find_lost_tills(holdings: Holdings, book: TraderBook) -> dict[TillNight, Los
         rejected_minor[till] += draft.top_ups_minor
         bars.setdefault(till, adjusted_bar(views, device, draft))
     found = {}
-    for till, total_minor in (credits_minor + rejected_minor).items():
+    for till, total_minor in sorted((credits_minor + rejected_minor).items()):
         if trader := book.holder(till.serial, till.night, current_night(nights).number, bars[till]):
-            lost = LostCredits(credits_minor[till], _taken_minor(views, till, total_minor), rejected_minor[till])
+            taken_minor = _taken_minor(views, till, total_minor)
+            if taken_minor is not None:
+                # A correction charges the trader for a guest's top-up. That money must not count as taken too.
+                attributed_minor = min(corrected_minor[till.serial], max(0, taken_minor - credits_minor[till]))
+                corrected_minor[till.serial] -= attributed_minor
+                taken_minor -= attributed_minor
+            lost = LostCredits(credits_minor[till], taken_minor, rejected_minor[till])
             found[till] = LostTill(devices[till.serial], till.night, bars[till], trader, lost)
     return found
+
+
+def countable_tills(holdings: Holdings, book: TraderBook) -> list[LostTill]:
+    """Add traders' other lost tills, from their last open night. Only a count can show the top-ups that they took."""
+    views = holdings.views
+    tills = list(find_lost_tills(holdings, book).values())
+    with_credits = {till.device.serial for till in tills}
+    nights = find_nights(views)
+    for device, _ in lost_devices(holdings) if book.traders() else ():
+        if Role.TILL in device.roles and device.serial not in with_credits:
+            night = min(open_night(views, device), nights[-1].number)
+            bar = bars_in_night(views, device, night)[-1]
+            if trader := book.holder(device.serial, night, current_night(nights).number, bar):
+                tills.append(LostTill(device, night, bar, trader, LostCredits(0, 0)))
+    return tills
 
 
 def group_by_drawer(tills: Iterable[LostTill]) -> list[list[LostTill]]:
@@ -98,8 +125,7 @@ def divide_count(nights: Sequence[LostTill], bars: Iterable[BarNight], received_
     """
     first = nights[0]
     counted = (bar for bar in bars if int(bar.serial) == first.device.serial and bar.night >= first.night)
-    lines = (line for bar in counted for line in bar.figures.lines)
-    on_statement_minor = sum(line.gross_minor for line in lines if line.method in _COUNTED_METHODS)
+    on_statement_minor = received_on_statement_minor(bar.figures for bar in counted)
     on_statement_minor -= sum(till.credits.reconstructed_minor for till in nights)  # The figures count them as cash.
     remaining_minor = max(0, received_minor - on_statement_minor)
     taken_minor = []
@@ -107,6 +133,11 @@ def divide_count(nights: Sequence[LostTill], bars: Iterable[BarNight], received_
         taken_minor.append(min(remaining_minor, till.credits.total_minor))
         remaining_minor -= taken_minor[-1]
     return DividedCount(on_statement_minor, taken_minor)
+
+
+def received_on_statement_minor(figures: Iterable[Figures]) -> int:
+    """Return the cash and card payments, less payouts."""
+    return sum(line.gross_minor for one in figures for line in one.lines if line.method in _COUNTED_METHODS)
 
 
 def _rejected_credits(holdings: Holdings) -> Iterator[ManagerAdjustment]:

@@ -28,6 +28,7 @@ from mesh.office.traders.statement import WHOLE_EVENT, Contents, EarlierStatemen
 from mesh.office.traders.statement_json import contents_digest
 from mesh.payments.entries.takings import ReceivedTakings
 from mesh.payments.entries.trader import Assignment, IssuedStatement, Payment
+from mesh.payments.entries.unattributed import Unattributed
 from mesh.payments.formats.rules_history import INTRODUCED_IN, rules_of
 from mesh.payments.formatting.labels import format_time
 from mesh.payments.remedies import AssignBars, ConfirmMove, Publish, UseNewestRules, advise, option
@@ -39,7 +40,12 @@ from mesh.payments.views.night.scope import NightChoice, select_night
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.system.files import AlreadyExists, rename_into_place, write_new_file
 
-_KINDS: Final = {Assignment: Kind.TRADER, Payment: Kind.TRADER_PAYMENT, ReceivedTakings: Kind.TAKINGS}
+_KINDS: Final = {
+    Assignment: Kind.TRADER,
+    Payment: Kind.TRADER_PAYMENT,
+    ReceivedTakings: Kind.TAKINGS,
+    Unattributed: Kind.UNATTRIBUTED,
+}
 _WRITE_AGAIN: Final = "Repeat the command with another directory to get the same statements"
 
 
@@ -85,7 +91,7 @@ class TraderOffice:
         known = {one.serial: one for one in (*self.manager.devices.all(), *self.sales.views.devices.all())}
         return [device for device in known.values() if device.roles & SELLING]
 
-    async def sign(self, records: Iterable[Record | ReceivedTakings]) -> None:
+    async def sign(self, records: Iterable[Record | ReceivedTakings | Unattributed]) -> None:
         """Append the records in one transaction."""
         if drafts := [EntryDraft(Lane.CONTROL, _kind(record), record.encode()) for record in records]:
             require_edit_quota(self.manager.usage(Lane.CONTROL))
@@ -179,7 +185,7 @@ class TraderOffice:
             raise StorageError(advise(problem, retry)) from error
 
 
-def _kind(record: Record | ReceivedTakings) -> Kind:
+def _kind(record: Record | ReceivedTakings | Unattributed) -> Kind:
     return record.kind if isinstance(record, IssuedStatement) else _KINDS[type(record)]
 
 

@@ -22,7 +22,7 @@ def credit_adjustments(views: DeviceViews, last_night: int) -> Iterator[NightAdj
     for (credit, entry_id, log, seq), granted_minor in views.cards.top_up_credits():
         amount_minor = max(0, granted_minor - _forked_minor(views, credit))
         if amount_minor and (tills := views.devices.sealing(credit.till)):
-            night, _, till = max((min(_open_night(views, till), last_night), till.serial, till) for till in tills)
+            night, _, till = max((min(open_night(views, till), last_night), till.serial, till) for till in tills)
             body = as_adjustment(credit, till.serial, amount_minor)
             body = with_bar(views, till, body, bars_in_night(views, till, night)[-1])
             yield NightAdjustment(night, log_ids[log], seq, entry_id, body)
@@ -51,6 +51,6 @@ def _forked_minor(views: DeviceViews, credit: TopUpCredit) -> int:
     )
 
 
-def _open_night(views: DeviceViews, till: DeviceCertificate) -> int:
+def open_night(views: DeviceViews, till: DeviceCertificate) -> int:
     record = DeviceRecord(views, till, ())
     return max(1, record.stated_night, *(close.night + 1 for close in record.closes))

@@ -39,20 +39,27 @@ class ReceivedTakings:
     """What the logs showed at that time. Once they show something else, `received` may be out of date."""
 
     def encode(self) -> bytes:
-        till: list[Value] = [] if self.till is None else [encode_serial(self.till.serial), self.till.night]
         amounts: list[Value] = [[pair.cash_minor, pair.card_minor] for pair in (self.received, self.recorded)]
-        return encode([till, self.time_ms, *amounts])
+        return encode([encode_till(self.till), self.time_ms, *amounts])
 
 
 def decode_takings(body: bytes) -> ReceivedTakings:
     """Decode and validate a TAKINGS body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [till, time_ms, received, recorded] if is_int_in(time_ms, 0, TIME_MS_MAX):
-            return ReceivedTakings(_parse_till(till), time_ms, _parse_amounts(received), _parse_amounts(recorded))
+            return ReceivedTakings(parse_till(till), time_ms, _parse_amounts(received), _parse_amounts(recorded))
     raise PeerError("a TAKINGS body must be [till, time_ms, received, recorded]")
 
 
-def _parse_till(value: Value) -> TillNight | None:
+def encode_till(till: TillNight | None) -> list[Value]:
+    return [] if till is None else [encode_serial(till.serial), till.night]
+
+
+def show_till(till: TillNight | None) -> DisplayValue:
+    return None if till is None else {"serial": str(till.serial), "night": till.night}
+
+
+def parse_till(value: Value) -> TillNight | None:
     match value:
         case []:
             return None
@@ -70,9 +77,8 @@ def _parse_amounts(value: Value) -> CashAndCard:
 
 
 def _show(takings: ReceivedTakings) -> dict[str, DisplayValue]:
-    till = takings.till
     return {
-        "till": None if till is None else {"serial": str(till.serial), "night": till.night},
+        "till": show_till(takings.till),
         "time_ms": takings.time_ms,
         "cash_minor": takings.received.cash_minor,
         "card_minor": takings.received.card_minor,

@@ -77,7 +77,7 @@ def audit_traders(root_pem, entries, withheld=(), rules=AUDITOR.LATEST_RULES):
         )
         if one.due and one.trader.casefold() in names:
             takings[names[one.trader.casefold()], min(one.night, newest)]["corrections"] += one.due
-    parts += _lost_tills(records(TAKINGS), adjustments, newest)
+    parts += _lost_tills(records(TAKINGS), adjustments, newest, rules)
     registers, placements = _register_names(logs, root_key), _placements(logs, trusted)
     for serial, night, tag, sums in parts:
         outlets = _outlets(serial, tag, registers, placements)
@@ -102,10 +102,14 @@ def audit_traders(root_pem, entries, withheld=(), rules=AUDITOR.LATEST_RULES):
     return dict(results)
 
 
-def _lost_tills(records, adjustments, newest):
+def _lost_tills(records, adjustments, newest, rules):
     """Yield how far the money that each lost till took differs from its reconstructed credits."""
     latest = {(int.from_bytes(till[0]), till[1]): amounts for till, _, *amounts in sorted(records) if till}
-    for (serial, night), (taken, recorded) in latest.items():
+    corrected = Counter()
+    for entry in adjustments:
+        if rules >= 8 and entry.reason == CORRECTION and entry.top_ups > 0:
+            corrected[entry.serial] += entry.top_ups
+    for (serial, night), (taken, recorded) in sorted(latest.items()):
         own = [entry for entry in adjustments if (entry.serial, min(entry.night, newest)) == (serial, night)]
         gaps = [entry for entry in own if entry.reason == MISSING_TAPS and entry.top_ups > 0 and entry.gap[1]]
         repaid = [entry for entry in own if entry.reason == CORRECTION and entry.top_ups < 0]
@@ -114,7 +118,9 @@ def _lost_tills(records, adjustments, newest):
         # A rejection stores no amounts, so that part of the record rests on its signer's word.
         if (gaps and posted == recorded[0]) or (rejected and posted < recorded[0]):
             bar = (gaps or rejected)[-1].trader
-            yield serial, night, _bar_serial(bar.casefold())[:3], {"held": sum(taken) - posted}
+            attributed = min(corrected[serial], max(0, sum(taken) - posted))
+            corrected[serial] -= attributed
+            yield serial, night, _bar_serial(bar.casefold())[:3], {"held": sum(taken) - posted - attributed}
 
 
 def _register_names(logs, root_key):

@@ -8,11 +8,13 @@
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Operation, Role
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
+from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.adjusting.gap_drafts import GapDrafter
 from mesh.payments.views.adjusting.nights import TapNights
@@ -35,6 +37,8 @@ from mesh.payments.views.wristbands.overview import scan_wristbands
 from mesh.payments.views.wristbands.replacements import replacements
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord
 from mesh.progress import track
+
+_ANY_TILL: Final = b""
 
 
 class TapSearch:
@@ -60,6 +64,7 @@ class TapSearch:
         self._source = wristband_source(views, read_entry)
         self._devices = {device.serial: device for device in views.devices.all()}
         self._deposits_minor = _deposit_prices_minor(views)
+        self._credits_syncs = rules_of(views.money_rules()).attributes_lost_taps
         nights = find_nights(views)
         self._nights = TapNights(views, nights)
         writers = GapWriters(views, nights, given_up, bar)
@@ -90,7 +95,9 @@ class TapSearch:
         credited_minor = _credited_top_ups_minor(account)
         gaps = search_history(cards, card, self._witnesses(card))
         shortfall_minor = _chip_shortfall_minor(account)
-        for gap, balance_sync_minor in _drop_aborts_and_balance_syncs(gaps, shortfall_minor):
+        for gap, balance_sync_minor in _drop_aborts_and_balance_syncs(
+            gaps, shortfall_minor, is_credited=self._credits_syncs
+        ):
             if gap.is_untrusted:
                 continue  # It has an entry, from which it is drafted below.
             is_revised = with_posted and gap.record.hash in posted
@@ -199,7 +206,7 @@ def find_decided(
     bodies = (signed.body for signed in views.cards.adjustments(Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP, only=only))
     decided = {(body.card, body.subject): body for body in bodies}
     cards = {body.card for body in decided.values() if is_wanted(body)}
-    credited_minor = {card: _credited_top_ups_minor(views.cards.account(card)) for card in cards}
+    credits_minor = {card: _credits_by_till(views, card) for card in cards}
     for taps in TapSearch(views, read_entry).find(cards, with_posted=True):
         draft = taps.draft
         posted = decided.get((draft.card, draft.subject))
@@ -207,13 +214,37 @@ def find_decided(
             continue
         # A top-up that a manager has credited by itself counts already, so the rejection withholds only the rest.
         rejected_minor = draft.top_ups_minor - posted.top_ups_minor if draft.gap else taps.rejected_minor(posted)
-        counted_minor = max(0, min(rejected_minor, credited_minor[draft.card]))
-        credited_minor[draft.card] -= counted_minor
+        till = key_id(taps.device.log_key) if taps.device is not None else _ANY_TILL
+        counted_minor = _take_credits(
+            credits_minor[draft.card], rejected_minor, till, has_other_writers=bool(taps.missing_parent)
+        )
         draft = replace(draft, wristband_minor=draft.wristband_minor - counted_minor)
         if draft.gap:
             draft = replace(draft, top_ups_minor=draft.top_ups_minor - counted_minor)
         if is_wanted(posted):
             yield replace(taps, draft=draft), posted
+
+
+def _credits_by_till(views: DeviceViews, card: bytes) -> Counter[bytes]:
+    """Return what managers have credited for a wristband's lost top-ups, by the key id of their till."""
+    account = views.cards.account(card)
+    tills = {signed.entry_id: signed.body.till for signed in account.top_up_credits}
+    is_by_till = rules_of(account.rules).attributes_lost_taps
+    credits_minor = Counter[bytes]()
+    for credit in account.borne:
+        if credit.is_top_up:
+            credits_minor[tills[credit.entry_id] if is_by_till else _ANY_TILL] += credit.amount_minor
+    return credits_minor
+
+
+def _take_credits(credits_minor: Counter[bytes], wanted_minor: int, till: bytes, *, has_other_writers: bool) -> int:
+    """Use up that till's credits. Any other till may have made the earlier writes of a gap."""
+    taken_minor = 0
+    for source in (till, *(credits_minor if has_other_writers else [_ANY_TILL])):
+        part_minor = max(0, min(wanted_minor - taken_minor, credits_minor[source]))
+        credits_minor[source] -= part_minor
+        taken_minor += part_minor
+    return taken_minor
 
 
 def _credited_top_ups_minor(account: WristbandAccount) -> int:
@@ -240,17 +271,16 @@ def _chip_shortfall_minor(account: WristbandAccount) -> int:
 
 
 def _drop_aborts_and_balance_syncs(
-    gaps: Iterable[HistoryGap], shortfall_minor: int
+    gaps: Iterable[HistoryGap], shortfall_minor: int, *, is_credited: bool
 ) -> Iterator[tuple[HistoryGap, int]]:
-    """Yield the gaps without the writes that moved no money: cancelled taps, and credits that look like balance syncs.
+    """Yield the gaps without cancelled taps, each with the credit that was left out of it as a balance sync.
 
-    A balance sync raises the chip to its account, so posting it as a top-up would credit the guest twice
-    (spec/adjustments.md, "What the office drafts"). `shortfall_minor` is what the chip lacked before these gaps.
-    Each gap comes with the credit that was taken out of it.
+    A balance sync raises the chip to its account, and moves no money. A top-up of that amount leaves the same record,
+    so the guest is credited, and the venue risks that amount (spec/adjustments.md, "What the office drafts"). Earlier
+    rules leave it out. Either way, a manager must decide. `shortfall_minor` is what the chip lacked before these gaps.
 
     For example, a manager has added 5.00 to the account, and a sale of 3.00 was cancelled after it had reached the
-    chip. A till's credit of 8.00 in a later gap is then taken out of that gap, and a manager must decide about the
-    gap. A credit of 5.00 or 10.00 is kept in full.
+    chip. A till's credit of 8.00 in a later gap may then be a balance sync. A credit of 5.00 or 10.00 is none.
     """
     cancelled_debits_by_seq = Counter[int]()
     for gap in gaps:
@@ -263,7 +293,8 @@ def _drop_aborts_and_balance_syncs(
         on_copies_minor = cancelled_debits_by_seq[gap.extent.last_seq]
         if _may_sync_balance(gap, shortfall_minor - on_copies_minor):
             shortfall_minor = 0
-            yield _without_credit(gap), gap.amounts.credited_minor or 0
+            left_out_minor = 0 if is_credited else gap.amounts.credited_minor or 0
+            yield _without_credit(gap, left_out_minor), left_out_minor
         else:
             yield gap, 0
 
@@ -280,10 +311,10 @@ def _empties_account_at_till(gap: HistoryGap, shortfall_minor: int) -> bool:
     return is_at_till and shortfall_minor < 0 and gap.record.balance == -shortfall_minor
 
 
-def _without_credit(gap: HistoryGap) -> HistoryGap:
+def _without_credit(gap: HistoryGap, left_out_minor: int) -> HistoryGap:
     return replace(
         gap,
-        amounts=replace(gap.amounts, credited_minor=0),
-        change_minor=gap.change_minor - (gap.amounts.credited_minor or 0),
-        is_change_exact=False,  # A top-up of that amount looks the same, so a manager must decide.
+        amounts=replace(gap.amounts, credited_minor=(gap.amounts.credited_minor or 0) - left_out_minor),
+        change_minor=gap.change_minor - left_out_minor,
+        is_change_exact=False,  # A top-up and a balance sync look the same, so a manager must decide.
     )

@@ -9,11 +9,14 @@ from collections.abc import Collection, Sequence
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
 from mesh.payments.entries.night_mark import SignOffType
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.adjusting.unposted import Doubt
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.membership.returns import may_have_mac_key
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.sign_off import lost_serials
+from mesh.payments.views.settlement.approvals import is_used
 from mesh.payments.views.wristbands.gap_search import HistoryGap, is_trusted_but_aborted
 from mesh.payments.views.wristbands.witnesses import WriterProof
 
@@ -96,6 +99,16 @@ class GapWriters:
         if gap.witness.proof is not WriterProof.SIGNATURE:
             serials |= self._missing_with_mac_key
         return serials
+
+    def is_payout_likely(self, gap: HistoryGap) -> bool:
+        """Return True if the writer has an unused approval. Without one, a payout needs the manager's PIN."""
+        views = self._views
+        if not rules_of(views.money_rules()).attributes_lost_taps:
+            return True
+        writers = {key_id(writer.log_key) for writer in self._candidates(gap)}
+        taps = [tap for tap, _ in views.cards.taps(gap.card)]
+        approvals = views.approvals.known(gap.card)
+        return any(approval.device in writers and not is_used(approval, taps) for approval in approvals)
 
     def choose_device(self, gap: HistoryGap, doubt: Doubt | None) -> DeviceCertificate | None:
         """Return the device whose takings get the gap, or None for the organiser. A proven writer keeps it."""

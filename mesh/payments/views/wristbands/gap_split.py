@@ -43,6 +43,7 @@ def split_gap(
     *,
     voidable_minor: Collection[int],
     credited_minor: int,
+    is_payout_likely: bool,
     count_as: CountAs | None,
 ) -> GapSplit:
     """Return the net amounts of a gap.
@@ -55,6 +56,7 @@ def split_gap(
         other_roles: Those of the devices that may have made its earlier writes.
         voidable_minor: The amounts of the last writer's known sales to this wristband.
         credited_minor: What a manager has credited for lost top-ups.
+        is_payout_likely: Whether a debit that empties the wristband at a till is guessed to be a payout, or a sale.
     """
     possible_roles = {*roles, *other_roles}
     if Role.TILL not in possible_roles:
@@ -72,7 +74,7 @@ def split_gap(
 
     if count_as is None:
         is_void = may_be_void and fits_a_sale and not is_till
-        is_payout = may_be_payout
+        is_payout = may_be_payout and is_payout_likely
         is_guess = may_be_void or may_be_payout
     else:
         is_void = may_be_void and count_as is CountAs.SALES

@@ -31,6 +31,10 @@ class SightingsView:
         seen = self._by_card.get(card) or {}
         return sorted({sealed for position, sealed in seen.items() if self._counts(position) and where(position)})
 
+    def entries(self, card: bytes) -> list[tuple[EntryPosition, bytes]]:
+        """Return the trusted entries, each with its record."""
+        return [(entry, sealed) for entry, sealed in (self._by_card.get(card) or {}).items() if self._counts(entry)]
+
     def all_cards(self) -> list[bytes]:
         """Like :meth:`cards`, but with the entries that do not count."""
         return list(self._by_card)

@@ -34,10 +34,9 @@ def check_journal(
     for statement in statements:
         expect([f"{Account.TRADERS}:{statement.trader}"], -amount_due(statement.amounts))
     expect([Account.GUESTS], -sum(map(tolerance.unexpired, truth.guests)))
-    for account in (Account.UNVERIFIED, Account.PENDING, Account.SUSPENSE, Account.UNSYNCED):
+    for account in (Account.UNVERIFIED, Account.PENDING, Account.SUSPENSE, Account.UNSYNCED, Account.UNATTRIBUTED):
         expect([account], 0)
     expect([Account.LOSSES, Account.GAINS], journal.summary.lost_minor)
-    expect([Account.EXPIRED], -journal.summary.expired_minor)
     expect([Account.BANK], total(of(Flow.BANK)) - truth.paid_to_traders.total())
     expect([Account.BY_HAND], total(of(Flow.BY_HAND)))
 
@@ -52,7 +51,10 @@ def check_journal(
     expect([Account.CASH], sum(deal.taken_in_cash for deal in own))
     expect([Account.CARDS], sum(deal.taken_by_card for deal in own))
     shortage = sum(deal.shortage for deal in own) + truth.shortages_taken_over.total()
-    expect([Account.DRAWERS], shortage, tolerance.for_drawers())
+    # Whatever has expired beyond the balances was the debt to unknown guests.
+    expect([Account.DRAWERS, Account.EXPIRED], shortage - journal.summary.expired_minor, tolerance.for_drawers())
+    if not any(device.is_till for device in festival.missing):
+        expect([Account.EXPIRED], -journal.summary.expired_minor)
     expect([Account.COMMISSION], -sum(statement.amounts.commission for statement in statements))
     expect([Account.VOUCHERS], -total(truth.passers_by.deals), doubted)
     # The closing imports no list after it has refunded the unused credit.

@@ -2,8 +2,12 @@
 
 from collections.abc import Sequence
 
+from gateway.office.expiry import with_unattributed
 from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind
+from mesh.office.adjustments.plan import make_plan
+from mesh.office.closing.cups_after_cutoff import cup_outcomes
+from mesh.office.closing.outcome import Answers
 from mesh.office.traders.accounts import Accounts
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook
@@ -15,6 +19,7 @@ from tests.simulators.people.truth import Flow, euros
 
 
 def enter_takings(festival: Festival) -> None:
+    _pay_for_cups(festival)
     _enter_lost_tills(festival)
     totals = read_journal(festival.office).totals
     if totals.is_needed:
@@ -23,7 +28,27 @@ def enter_takings(festival: Festival) -> None:
         card = sum(deal.taken_by_card for deal in own)
         festival.story.append(f"The treasurer has received {euros(cash)} in cash and {euros(card)} by card")
         _sign(festival, None, CashAndCard(cash, card), totals.recorded)
+    _expire_unattributed(festival)
     festival.venue.sync()
+
+
+def _pay_for_cups(festival: Festival) -> None:
+    """The informed manager has no reason to differ from this standard outcome."""
+    for outcome in list(cup_outcomes(festival.office, Answers())):
+        festival.story.append(f"Office confirms: {outcome.detail}")
+        for kind, body in outcome.entries:
+            festival.venue.publish(kind, body)
+
+
+def _expire_unattributed(festival: Festival) -> None:
+    """No guest has a receipt."""
+    office = festival.venue.office
+    if any(device.is_till for device in festival.missing):
+        nothing = make_plan(office.views, ())
+        plan = with_unattributed(nothing, office.views, read_journal(festival.office), office.process.wall_ms())
+        festival.story += plan.notes
+        for kind, body in plan.entries:
+            office.publish(kind, body)
 
 
 def confirm_lost_payout(festival: Festival, card: bytes) -> bool:
@@ -62,6 +87,11 @@ def _count(festival: Festival, nights: Sequence[LostTill], bars: Sequence[BarNig
     received = sum(deal.taken_in_cash + deal.taken_by_card for deal in at_till)
     shortage = sum(deal.shortage for deal in at_till)
     amounts = divide_count(nights, bars, received).taken_minor
+    office = festival.venue.office
+    if count := office.views.unattributed.draft(
+        TillNight(till.device.serial, till.night), received, office.process.wall_ms()
+    ):
+        office.publish(Kind.UNATTRIBUTED, count.encode())
     borne = sum(divide_count(nights, bars, received + shortage).taken_minor) - sum(amounts)
     message = f"{till.device.name} is {euros(shortage)} short, which costs the organiser {euros(borne)}"
     festival.require(0 <= borne <= shortage, Assertion.TRADER_PAID, message)

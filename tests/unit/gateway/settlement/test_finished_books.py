@@ -6,9 +6,8 @@ import pytest
 
 from gateway.office.totals import TotalsPreview
 from gateway.settlement.journal.accounts import Account
-from gateway.settlement.journal.text import FINISHED, journal_verdict
+from gateway.settlement.journal.text import FINISHED, journal_caveats, journal_verdict
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.office.closing.open_items import Risk
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.takings import CashAndCard
 from mesh.payments.entries.till import TillAction
@@ -144,46 +143,24 @@ def test_cash_in_a_drawer_that_a_trader_took_over_needs_the_totals(event):
 
 
 @pytest.mark.parametrize(("shortage", "surplus"), [(0, 50_00), (30_00, 20_00), (50_00, 0), (60_00, 0)])
-def test_lost_tills_surplus_is_a_risk_and_the_rest_is_unknown(event, shortage, surplus):
+def test_lost_tills_surplus_is_a_debt_and_the_rest_is_unknown(event, shortage, surplus):
     event.guest.top_up(event.bars[0].log, 50_00)
     lose(event, event.bars[0])
     finish(event)
     notes = " ".join(TotalsPreview(event.journal(), CashAndCard(250_00 - shortage)).notes())
-    assert ("may be owed to guests" in notes) == bool(surplus)
+    assert ("owed to unknown guests" in notes) == bool(surplus)
     assert "No money is missing" not in notes
     event.enter(250_00 - shortage)
     journal = event.journal()
-    assert journal.balances()[Account.DRAWERS] == shortage - 50_00
-    assert journal.risks[Risk.SURPLUS] == sum(journal.risks.values()) == surplus
-    verdict = journal_verdict(journal)
-    assert verdict.startswith(FINISHED)
-    assert "unknown amount may be owed for what lost devices never synced: guests' top-ups at Bar A" in verdict
+    assert journal.balances()[Account.DRAWERS] == max(0, shortage - 50_00)
+    assert journal.balances()[Account.UNATTRIBUTED] == -surplus
+    assert not any(journal.risks.values())
+    assert journal_verdict(journal).startswith(FINISHED) == (not surplus)
+    caveats = " ".join(journal_caveats(journal))
+    assert "unknown amount may be owed for what lost devices never synced: guests' top-ups at Bar A" in caveats
 
 
-@pytest.mark.full
-def test_command_states_the_surplus_and_the_unknown_amounts_until_the_till_turns_up(event):
-    dead = event.bars[0]
-    event.guest.top_up(dead.log, 50_00)
-    lose(event, dead)
-    finish(event)
-    event.enter(250_00)
-    event.upload()
-    books = json.loads(tapmesh("settlement", "journal", event.ledger, "--json"))
-    assert books["verdict"] == (
-        "Finished: no guest, trader or shop is known to be owed anything. "
-        "Only the office has the claims: a guest may have claimed an expired balance. "
-        "What the logs cannot prove may have cost you, or may still cost you, up to EUR 50.00. "
-        "That includes a surplus of EUR 50.00, which may be owed to guests. "
-        "A further, unknown amount may be owed for what lost devices never synced: "
-        "guests' top-ups at Bar A; guests' refunds at Bar A."
-    )
-    assert (books["finished"], books["risks_minor"]["surplus"]) == (True, 50_00)
-    assert [device["unknown_amounts"] for device in books["lost_devices"]] == [["top_ups", "refunds"]]
-    event.late.clear()
-    assert not event.journal().risks[Risk.SURPLUS]
-
-
-def test_surplus_without_a_lost_till_is_no_risk(event):
+def test_surplus_without_a_lost_till_is_no_debt(event):
     reader = Stall(event, "Bar C", event.venue.device("Bar C", Role.READER))
     reader.order(CASH, BEER)
     event.office.append(Kind.REVOCATION, event.venue.revocation(reader.device))
@@ -191,20 +168,5 @@ def test_surplus_without_a_lost_till_is_no_risk(event):
     finish(event)
     event.enter(206_50)
     journal = event.journal()
-    assert not any(journal.risks.values())
+    assert journal.balances()[Account.DRAWERS] == -6_50
     assert journal_verdict(journal).endswith("never synced: guests' refunds at Bar C.")
-
-
-@pytest.mark.full
-def test_surplus_of_a_traders_lost_till_is_a_risk(event):
-    dead, bar = event.bars
-    event.run("assign", "Anna", "Bar A")
-    event.guest.top_up(dead.log, 20_00)
-    event.guest.sell(bar.log, 5_00)
-    event.guest.top_up(dead.log, 50_00)
-    lose(event, dead)
-    event.decide()
-    event.run("taken", "Bar A", "70")
-    journal = event.journal()
-    assert (journal.balances()[Account.DRAWERS], journal.risks[Risk.SURPLUS]) == (-50_00, 50_00)
-    assert journal.unknown_amounts["takings"] == [dead.device.certificate]

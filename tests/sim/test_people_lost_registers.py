@@ -1,0 +1,53 @@
+"""Stories in which a lost or stolen register leaves money in doubt, and no guest or trader pays for that."""
+
+import pytest
+
+from gateway.settlement.journal.accounts import Account
+from gateway.settlement.journal.reading import read_journal
+from tests.simulators.people.money import search
+from tests.simulators.people.money.festival import Assertion
+from tests.simulators.people.money.scenes import after
+
+LOST_TOP_UP = "place_register#3 place_register@B#3 top_up@B=40 partition top_up=50 lose"
+TWO_REVOKED_TILLS = (
+    "partition@C next_night Bob.top_up@C=100 Bob.top_up@B=30 lose@C revoke Bob.credit_top_ups partition@B "
+    "Bob.return_cups@B#30 lose@B revoke Bob.buy=50 find tills:3 bars:0"
+)
+
+STORIES = {
+    # The story, the debt to unknown guests, and what the bank pays to guests, in euros.
+    "surplus": (LOST_TOP_UP, 50, 40),
+    "shortage_hides_part_of_the_surplus": (f"{LOST_TOP_UP} pocket_cash@B=30", 20, 40),
+    "return_equals_a_gift": ("top_up partition@B return_cups@B=50#27 lose@B give_to_guest buy", 0, 20),
+    "credit_belongs_to_its_own_till": (TWO_REVOKED_TILLS, 0, 80),
+    "cups_after_a_cutoff": ("top_up=50 buy_cups@B#2 partition return_cups=2 lose revoke buy find", 0, None),
+}
+
+
+def close(story):
+    with after("") as festival:
+        outcome = search.play(festival, search.parse_history(story))
+        assert not outcome.violations, f"\n{outcome}"
+        return read_journal(festival.office, festival.claims), outcome
+
+
+@pytest.mark.parametrize("name", STORIES)
+def test_story(name):
+    story, debt, paid = STORIES[name]
+    journal, outcome = close(f"{story} hurried")
+    assert journal.unattributed_minor == 100 * debt
+    if paid is None:
+        assert not any(outcome.excused.values())
+    else:
+        assert journal.balances()[Account.BANK] == -100 * paid
+
+
+@pytest.mark.parametrize(("manager", "cost"), [(" hurried", 10_00), ("", 0)], ids=["hurried", "informed"])
+def test_lost_balance_sync_costs_the_venue_at_most_its_amount(manager, cost):
+    journal, _ = close("top_up give_to_guest partition@B ask_at_till@B lose@B buy" + manager)
+    assert journal.balances()[Account.DRAWERS] == cost
+
+
+def test_surplus_as_income_breaks_the_verdict(monkeypatch):
+    monkeypatch.setattr("gateway.settlement.journal.entries.has_lost_till", lambda _: False)
+    assert Assertion.VERDICT_TRUE in search.run_history(search.parse_history(LOST_TOP_UP)).broken
