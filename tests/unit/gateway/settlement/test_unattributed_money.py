@@ -150,6 +150,14 @@ def test_excess_in_a_traders_lost_till_harms_neither_guest_nor_trader(event, is_
     assert result_minor(event.journal()) == 0
 
 
+def test_page_offers_to_count_a_lost_till_without_credits(event):
+    lose(event)
+    sync_office(event)
+    event.run("assign", "Anna", "Bar A")
+    with running_office(event.home) as browser:
+        assert "Only a count can show whether guests paid" in browser.get("/traders").text
+
+
 def test_agreed_excess_is_owed_and_charges_the_trader_once(event):
     dead, bar = event.bars
     event.run("assign", "Anna", "Bar A")
