@@ -111,6 +111,7 @@ from mesh.payments.entries.ticket import (
     encode_ticket_ack,
 )
 from mesh.payments.entries.top_up_credit import TopUpCredit, decode_top_up_credit
+from mesh.payments.entries.unattributed import Unattributed, decode_unattributed
 from mesh.payments.entries.wristband_block import WristbandBlock, decode_wristband_block
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.acknowledgement import (
@@ -531,6 +532,7 @@ PLAIN: Final = {
         (ReceivedTakings(TillNight(7, 2), 1000, CashAndCard(-500, 8000), CashAndCard(9100)).encode(),),
         bytes_max=128,
     ),
+    "unattributed": Target(decode_unattributed, (Unattributed(TillNight(7, 2), 1000, 5000).encode(),), bytes_max=128),
     "health": Target(
         lambda data: decode_health(data).encode(),
         (Health(3, "/var/lib/tapmesh/gateway", (Fault("dead_letters", 2, "shop.example"),)).encode(),),

@@ -23,16 +23,11 @@ STORIES = {
     "declined_sale": (f"{OWN_TILLS} enter_float top_up confirm_declined_sale=8 count_drawer", {}, 8),
     "declined_top_up_is_refunded": (f"{OWN_TILLS} confirm_declined_top_up=30 void_top_up", {}, 30),
     "trader_bears_its_declined_top_up": ("confirm_declined_top_up", {}, 0),
-    "lost_top_up": (LOST_TOP_UP, {"surplus": 50}, -50),
-    "shortage_hides_part_of_a_lost_top_up": (f"{LOST_TOP_UP} pocket_cash@B=30", {"surplus": 20}, -20),
+    "lost_top_up": (LOST_TOP_UP, {}, 0),
+    "shortage_hides_part_of_a_lost_top_up": (f"{LOST_TOP_UP} pocket_cash@B=30", {}, 0),
     "declined_card_hides_a_lost_top_up": (f"{LOST_TOP_UP} Bob.confirm_declined_top_up@B=50", {}, 0),
     "trader_keeps_a_lost_top_up": ("top_up@B partition top_up=50 lose", {}, 0),
     "trader_lacks_a_lost_sale": (LOST_SALE, {}, 0),
-    "lost_return_looks_like_a_balance_sync": (
-        "top_up partition@B return_cups@B=50#27 lose@B give_to_guest buy",
-        {"balance_syncs": 10},
-        0,
-    ),
     "cancelled_sale_is_charged_with_a_lost_one": (CANCELLED_IN_A_GAP, {"cancelled_taps": 12}, 0),
     "cancelled_sale_is_charged_with_an_unsigned_lost_one": (
         " ".join(f"Bob.{word}" for word in CANCELLED_IN_A_GAP.split()),
@@ -49,7 +44,7 @@ STORIES = {
         {"guessed": 30},
         0,
     ),
-    "lost_sale_looks_like_a_payout": ("top_up=50 buy=40 partition buy lose buy", {"guessed": 10}, 0),
+    "lost_sale_may_be_a_payout": ("top_up=50 buy=40 partition buy lose buy", {"guessed": 10}, 0),
 }
 
 
@@ -118,11 +113,10 @@ def test_torn_return_excuses_no_silence(monkeypatch):
 @pytest.mark.parametrize(
     ("story", "omitted"),
     [
-        (LOST_TOP_UP, "find_surpluses"),  # The verdict still calls the amount unknown.
         (f"{LOST_TOP_UP} pocket_cash@B=30", "find_unknown_amounts"),
         (LOST_SALE, "find_unknown_amounts"),
     ],
-    ids=["surplus", "hidden top-up", "trader's sale"],
+    ids=["hidden top-up", "trader's sale"],
 )
 def test_unproven_tap_excuses_no_silence(monkeypatch, story, omitted):
     monkeypatch.setattr(f"gateway.settlement.journal.entries.{omitted}", lambda *_: {})

@@ -9,12 +9,13 @@ import click
 
 from gateway.office.commands.claims import page_options
 from gateway.office.commands.publish import decide_and_publish, network_options
+from gateway.office.expiry import expire_balances
 from gateway.office.text.adjustments import manual_adjustments, plan_document, plan_lines, signed_text
 from gateway.office.totals import CARD_HINT, CASH_HINT, TotalsPreview, record_totals, recorded_text
 from mesh.commands.inspection import print_json
 from mesh.commands.options import json_option, option_group, venue_option
 from mesh.commands.output import echo, echo_lines, is_declined
-from mesh.office.adjustments.expiry import expire_balances, plan_restoration
+from mesh.office.adjustments.expiry import plan_restoration
 from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction, plan_payment
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, Draft, adjust, list_adjustments
@@ -43,7 +44,7 @@ def review_plan(plan: AdjustmentPlan, *, dry_run: bool, yes: bool, as_json: bool
     if dry_run:
         _print_result(plan, is_signed=False, as_json=as_json)
         raise click.exceptions.Exit
-    if plan.adjustments and not (yes or as_json) and is_declined("Sign this?"):
+    if not (plan.is_empty or yes or as_json) and is_declined("Sign this?"):
         raise CannotAdjust("nothing was signed")
 
 
@@ -60,7 +61,7 @@ def _run(
     def decide() -> bool:
         plan = action(venue, review=partial(review_plan, dry_run=dry_run, yes=yes, as_json=as_json))
         _print_result(plan, is_signed=True, as_json=as_json)
-        return bool(plan.adjustments)
+        return not plan.is_empty
 
     decide_and_publish(venue, network, decide)
 
@@ -169,7 +170,7 @@ def refund(wristband: str, tap: str, amount: str | None, note: str, **options: A
 @page_options
 @signing_options
 def expire(page: str | None, *, no_page: bool, **options: Any) -> None:
-    """Move all unclaimed balances to the venue.
+    """Move all unclaimed balances, and lost tills' unattributed money, to the venue.
 
     Do this only when your terms and your country's law allow it. Balances with a claim, an open case or missing taps
     stay owed.

@@ -3,13 +3,14 @@
 from collections.abc import Callable
 from functools import partial
 
+from gateway.office.expiry import expire_balances
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.closing import chosen_night
 from gateway.office.pages.open_items import SETTLE_FIRST
 from gateway.office.pages.reservations import describe_reservations
 from gateway.office.text.adjustments import manual_adjustments, plan_notes, plan_tables, summarise_adjustments
 from mesh.core.kinds import SELLING
-from mesh.office.adjustments.expiry import expire_balances, plan_restoration
+from mesh.office.adjustments.expiry import plan_restoration
 from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction, plan_payment
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan, Draft, adjust, list_adjustments
@@ -40,11 +41,11 @@ def adjustments(visit: Visit) -> Page:
 
 def _run(form: Submission, action: Callable[..., AdjustmentPlan], to: str = "/adjustments") -> Done:
     def review(plan: AdjustmentPlan) -> None:
-        if plan.adjustments:
+        if not plan.is_empty:
             form.confirm("adjustment_preview.html", button="Sign", tables=plan_tables(plan), notes=plan.notes)
 
     plan = action(form.venue, review=review)
-    return Done(summarise_adjustments(plan), *(() if plan.adjustments else plan_notes(plan)), to=to)
+    return Done(summarise_adjustments(plan), *(plan_notes(plan) if plan.is_empty else ()), to=to)
 
 
 def sign_plan(form: Submission, draft: Draft, to: str = "/adjustments") -> Done:

@@ -4,7 +4,7 @@ An item starts as a warning of the night report. A manager's decision ends the w
 that decision right, the item stays on the list with its *risk*: what the organiser must still pay if it was wrong.
 
 Risks follow from the signed entries alone. The preview folds its entries first and then reads this list, so it states
-exactly what Summary will, but for a lost till's surplus, which only the journal can work out.
+exactly what Summary will.
 
 Suppose that a stolen till topped up 50.00, and that a finder took 20.00 in cash from a blocked wristband. The defaults
 reject the top-up and do not reimburse the cash. Both guests may be honest, so two items remain, and the preview and
@@ -61,7 +61,6 @@ class Risk(StrEnum):
     ALLOWANCES = "allowances"
     TICKETS = "tickets"
     UNVERIFIED = "unverified"
-    SURPLUS = "surplus"
     CASH_PAYOUTS = "cash_payouts"
     BLOCKS = "blocks"
     CLOCKS = "clocks"
@@ -69,7 +68,6 @@ class Risk(StrEnum):
     REJECTED = "rejected"
     GUESSED = "guessed"
     CORRECTIONS = "corrections"
-    BALANCE_SYNCS = "balance_syncs"
     CANCELLED_TAPS = "cancelled_taps"
     RESERVATIONS = "reservations"
     REFUNDS = "refunds"
@@ -85,7 +83,6 @@ RISK_LABELS: Final = {
     Risk.ALLOWANCES: "Lost tills' top-ups, if crew allowances or replacements",
     Risk.TICKETS: "Credit from unknown tickets, if the shop cancelled them",
     Risk.UNVERIFIED: "Accepted top-ups that no count covers, if nobody paid for them",
-    Risk.SURPLUS: "Surplus, if guests paid it for top-ups that a lost till never synced",
     Risk.CASH_PAYOUTS: "Cash payouts charged to replacements, if a finder took them",
     Risk.BLOCKS: "Spent after a block and not reimbursed, if a finder spent it",
     Risk.CLOCKS: "Spent with lost wristbands while a clock was wrong, if a finder spent it",
@@ -93,7 +90,6 @@ RISK_LABELS: Final = {
     Risk.REJECTED: "Rejected taps, if real; the result already omits your own sales among them",
     Risk.GUESSED: "Sales, refunds and payouts whose seller or kind is a guess",
     Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",
-    Risk.BALANCE_SYNCS: "Lost tills' credits that look like balance syncs, if they were top-ups or refunds",
     Risk.CANCELLED_TAPS: "Recovered taps that include a cancelled one, if the guest was charged for it",
     Risk.RESERVATIONS: "Lost devices' reservations, if they were wrongly released or counted as paid out",
     Risk.REFUNDS: "Refunded purchases, if a lost till also voided them",
@@ -105,7 +101,7 @@ RISK_LABELS: Final = {
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OpenItem:
     wristband: str | None
-    """Its number. None for a trader's sales, and for a surplus."""
+    """Its number. None for a trader's sales."""
     text: str
     warning: Problem | None = None
     """The night report's, until a manager has decided."""
@@ -117,18 +113,14 @@ class OpenItem:
     """True if the text says more than its risk's label, so that a row repeats it."""
 
 
-def find_open_items(holdings: Holdings, warnings: Iterable[Problem], surpluses: Iterable[int] = ()) -> list[OpenItem]:
-    """Return the undecided items, and then the others by their risk.
-
-    `warnings` come from `find_undecided`. `surpluses` come from the journal, so the preview lacks them.
-    """
+def find_open_items(holdings: Holdings, warnings: Iterable[Problem]) -> list[OpenItem]:
+    """Return the undecided items, and then the others by their risk. `warnings` come from `find_undecided`."""
     undecided = [OpenItem(wristband=warning.subject, text=warning.text, warning=warning) for warning in warnings]
     taps = list(find_decided(holdings.views, entry_reader(holdings)))
     decided = [
         *_add_to_warnings(_wristband_risks(holdings), undecided),
         *_tap_risks(holdings, taps),
         *_UnpaidCredits(holdings, taps).find(),
-        *(_decided(Risk.SURPLUS, b"", surplus_minor) for surplus_minor in surpluses),
         *_possibly_voided_refunds(holdings, (posted for _, posted in taps)),
         *_held_balance_risks(holdings),
         *guest_items(holdings),
@@ -186,7 +178,7 @@ def _tap_risks(holdings: Holdings, decided: Iterable[tuple[UnpostedTaps, Manager
     for taps, posted in decided:
         yield _adjusted(Risk.REJECTED, posted, taps.rejected_minor(posted))
         if posted.wristband_minor != taps.draft.wristband_minor + taps.balance_sync_minor:  # Or else it was credited.
-            yield _adjusted(Risk.BALANCE_SYNCS, posted, taps.balance_sync_minor)
+            yield _adjusted(Risk.REJECTED, posted, taps.balance_sync_minor)
         payouts_minor = max(0, -posted.top_ups_minor)  # These may have been sales.
         # An abort has no amount, so a cancelled write within a gap is posted with the others.
         if taps.missing_parent and views.cards.is_parent_aborted(taps.missing_parent):

@@ -28,6 +28,7 @@ from mesh.messages import _, join, sentences
 from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.cases import case_outcomes
 from mesh.office.closing.clocks import clock_outcomes
+from mesh.office.closing.cups_after_cutoff import cup_outcomes
 from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, ticket_outcomes
 from mesh.office.closing.interrupted_taps import interrupted_tap_outcomes
 from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, guest_items
@@ -71,6 +72,7 @@ _AFTER_THE_END: Final[Sequence[_Drafter]] = (
     reservation_outcomes,
     case_outcomes,
     ticket_outcomes,
+    cup_outcomes,
 )
 """While a bar is open or has not synced, its entries may still settle these."""
 _ROUNDS_MAX: Final = 4

@@ -57,6 +57,7 @@ from mesh.payments.entries.till import TILL
 from mesh.payments.entries.top_up_credit import TOP_UP_CREDIT
 from mesh.payments.entries.trader import ADJUSTED_STATEMENT, TRADER, TRADER_PAYMENT, TRADER_STATEMENT
 from mesh.payments.entries.trust import DOUBLE_SPEND, FORK_PROOF, REVOCATION
+from mesh.payments.entries.unattributed import UNATTRIBUTED
 from mesh.payments.entries.wristband_block import WRISTBAND_BLOCK
 
 _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
@@ -72,6 +73,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     CHIP_KEY,
     ALLOWANCE_NOTICE,
     TAKINGS,
+    UNATTRIBUTED,
     KEPT_TOP_UP,
     *(SUPERVISORS, GIVEAWAY, FIRST_NIGHT),
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT),

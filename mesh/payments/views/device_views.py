@@ -37,6 +37,7 @@ from mesh.payments.views.lists.published import ManagerRecords
 from mesh.payments.views.lists.staff import StaffView
 from mesh.payments.views.lists.stock import StockView
 from mesh.payments.views.lists.takings import TakingsView
+from mesh.payments.views.lists.unattributed import UnattributedView
 from mesh.payments.views.membership.bundle_keys import BundleKeysView
 from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.membership.returns import DeviceReturnsView
@@ -120,6 +121,7 @@ class DeviceViews:
         self.stock = StockView(self.trust)
         self.assignments = ManagerRecords(decode_assignment, Assignment.encode, self.trust)
         self.takings = TakingsView(self.trust)
+        self.unattributed = UnattributedView(self.trust)
         self.vouchers = VouchersView(self.trust, tables)
         self.tickets = TicketsView(self.cards, tables)
         self.card_refunds = CardRefundsView(self.trust, tables)
@@ -306,6 +308,7 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.STOCK: lambda views, entry: views.stock.fold(*entry.with_roles),
     Kind.TRADER: lambda views, entry: views.assignments.fold(*entry.with_roles),
     Kind.TAKINGS: lambda views, entry: views.takings.fold(*entry.with_roles),
+    Kind.UNATTRIBUTED: lambda views, entry: views.unattributed.fold(*entry.with_roles),
     Kind.BUNDLE_KEY: lambda views, entry: views.bundle_keys.fold(*entry.with_roles),
     Kind.CARD_KEY: lambda views, entry: views.card_keys.fold(*entry.with_roles),
     Kind.CHIP_KEY: lambda views, entry: views.chip_keys.fold(*entry.with_roles),

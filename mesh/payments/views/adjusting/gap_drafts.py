@@ -99,6 +99,7 @@ class GapDrafter:
             other_roles=self._writers.other_roles(gap),
             voidable_minor=voidable_minor,
             credited_minor=credited_minor,
+            is_payout_likely=self._writers.is_payout_likely(gap),
             count_as=None if self._count_as is CountAs.TICKET else self._count_as,
         )
         if device is None or not self._deposits_minor:

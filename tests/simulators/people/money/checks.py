@@ -201,8 +201,8 @@ def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[C
         warned = blocks.warned_wristbands(festival)
         festival.require(not warned, Assertion.BOOKS_CLOSED, f"the night report still says to reimburse {warned}")
     all_expired, all_lost = 0, festival.truth.promised_to_traders.total()
-    # The closing withholds what a trader's stolen key may have invented. That has no wristband.
-    all_lost += sum(min(0, signed.body.trader_minor) for signed in venue.office.cards.adjustments())
+    # The closing withholds a revoked register's sales, and pays for its cups. Neither has a wristband.
+    all_lost += sum(signed.body.trader_minor for signed in venue.office.cards.adjustments() if signed.body.serial)
     for guest in festival.truth.guests:
         cards = {festival.counters.cards[band] for band in guest.wristbands}
         adjusted = [one.body for one in venue.office.cards.adjustments() if one.body.card in cards]
@@ -347,11 +347,10 @@ def _check_trader(festival: Festival, tolerance: Tolerance, statement: Contents)
     left_out = tolerance.returns_after_cutoff(truth.deals_of(trader))
     is_named = len(left_out) <= sum(bar.cut_off_entries for bar in statement.bars)
     festival.require(is_named, Assertion.TRADER_PAID, f"the statement of {trader} does not name what it leaves out")
-    deals = [deal for deal in truth.deals_of(trader) if deal not in left_out]
-    due, stated = _due_to_trader(festival, trader, truth.deals_of(trader)), amount_due(statement.amounts)
-    omitted = due - _due_to_trader(festival, trader, deals)
+    deals = truth.deals_of(trader)
+    due, stated = _due_to_trader(festival, trader, deals), amount_due(statement.amounts)
     doubt = tolerance.for_trader(trader) + tolerance.for_commission(trader)
-    doubt += Excuse.RETURN_AFTER_CUTOFF.within(Bounds(omitted, omitted))
+    doubt += Excuse.UNKNOWN_DEPOSIT.up_to(min(tolerance.unsold_cups(), sum(deal.deposit for deal in left_out)))
     if festival.venue.layout.commission:  # It is rounded each night.
         doubt += Excuse.ROUNDING.either_way(len({deal.night for deal in deals}))
     message = f"{trader} is due {euros(due)}, and its statement has {euros(stated)}"

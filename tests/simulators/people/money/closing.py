@@ -128,7 +128,11 @@ def _correct_drawers(festival: Festival) -> None:
     for guest in festival.truth.guests:
         for deal in guest.of(Flow.MOVE):
             is_lost = not festival.venue.knowledge.knows(festival.venue.office.name, deal.moment)
-            if is_lost and deal.states and not deal.states[0].writes and not festival.unprovable([deal]):
+            if not is_lost or not deal.states or festival.unprovable([deal]):
+                continue
+            if deal.states[0].writes:  # A balance sync.
+                adjustments.repay_till(festival, guest, deal, deal.amount, guest.wristbands)
+            else:
                 replaced = [band for band in guest.wristbands if band is not deal.wristband]
                 adjustments.repay_till(festival, guest, deal, deal.amount, replaced)
                 adjustments.move_remainder(festival, guest, deal)

@@ -34,7 +34,6 @@ class Excuse(Enum):
     UNKNOWN_DEPOSIT = auto()
     HIDDEN_IN_CREDIT = auto()
     GUESSED_REFUND = auto()
-    RETURN_AFTER_CUTOFF = auto()
     COMMISSION_IN_DOUBT = auto()
     ROUNDING = auto()
     # What a guest lacks
@@ -74,7 +73,6 @@ THROUGH_LOST_DEVICES: Final = frozenset(
         Excuse.UNKNOWN_SELLER,
         Excuse.UNKNOWN_DEPOSIT,
         Excuse.HIDDEN_IN_CREDIT,
-        Excuse.RETURN_AFTER_CUTOFF,
         Excuse.COMMISSION_IN_DOUBT,
     }
 )

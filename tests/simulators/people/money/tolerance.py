@@ -27,7 +27,6 @@ class Tolerance:
         self._cap = festival.venue.layout.copy_cap
         self._truth = festival.truth
         self._office = festival.venue.office.name
-        self._like_balance_syncs = set(self._named_as_balance_syncs(journal))
         self.charged_after_cancelling = set(self._named_as_cancelled(journal))
         self.returns_with_goods = set(self._named_returns_with_goods(journal))
 
@@ -51,24 +50,12 @@ class Tolerance:
                 torn = (deal for deal in self._truth.deals_at(device.name) if deal.moment is None)
                 yield from (deal for deal in torn if deal.trader and deal.deposit > deal.cents > 0)
 
-    def _named_as_balance_syncs(self, journal: EventJournal) -> Iterator[Deal]:
-        """Yield the lost credits that a wristband cannot tell from a balance sync, as far as Summary names them."""
-        for guest, band in self._festival.wristbands():
-            named = named_risk(self._festival, journal, band, Risk.BALANCE_SYNCS)
-            taps = (deal for deal in guest.deals if deal.wristband is band and deal.states)
-            lost = (deal for deal in taps if not self._truth.knowledge.knows(self._office, deal.moment))
-            for deal in sorted(lost, key=lambda deal: -deal.cents):
-                if 0 < deal.cents <= named:
-                    named -= deal.cents
-                    yield deal
-
     def unproven(self, deals: Iterable[Deal]) -> Doubted:
         """Return the deals of which the books may count any part."""
         deals = list(deals)
         refunds = self._refunds_in_doubt()
         return {
             **dict.fromkeys(self._festival.unprovable(deals), Excuse.UNPROVEN_TAP),
-            **{deal: Excuse.UNPROVEN_TAP for deal in deals if deal in self._like_balance_syncs},
             **{deal: Excuse.UNPROVEN_TAP for deal in deals if deal in self.charged_after_cancelling},
             **{deal: Excuse.HIDDEN_VOID for deal in deals if deal in refunds},
         }
@@ -116,6 +103,12 @@ class Tolerance:
         returns = (deal for deal in deals if not deal.wristband and deal.deposit > 0 and (deal.cash or deal.card))
         arrived = (deal for deal in returns if self._truth.knowledge.knows(self._office, deal.moment))
         return [deal for deal in arrived if not self._truth.is_trusted(deal, self._office)]
+
+    def unsold_cups(self) -> int:
+        """Return the deposits that were returned or forged, beyond those that the office knows to have been charged."""
+        deals = self._truth.deals()
+        known = (deal for deal in deals if deal.deposit > 0 or self._truth.knowledge.knows(self._office, deal.moment))
+        return max(0, sum(max(0, deal.amount) if deal.flow is Flow.FORGERY else deal.deposit for deal in known))
 
     def for_guest(self, guest: Guest) -> Margin:
         return Margin.of_amounts(self.unproven(guest.deals))
@@ -170,6 +163,7 @@ class Tolerance:
         deals = self._truth.deals_of(trader)
         doubted = {*self.unproven(deals), *self.without_receipt(deals)}
         sales = sum(deal.size for deal in doubted) + self._mixed_up(trader) + self._cancelled_before(deals)
+        sales += sum(deal.cash + deal.card + deal.deposit for deal in self.returns_after_cutoff(deals))
         return Excuse.COMMISSION_IN_DOUBT.either_way(sales * self._festival.venue.layout.commission // 100)
 
     def for_organiser(self) -> Doubted:
@@ -179,7 +173,6 @@ class Tolerance:
         own_gaps = {deal.wristband for deal in untrusted if not deal.trader or deal.deposit}
         return {  # Of a deal's several excuses, the last counts.
             **{deal: Excuse.UNKNOWN_SELLER for deal in untrusted if deal.wristband in own_gaps},
-            **dict.fromkeys(self.returns_after_cutoff(deals), Excuse.RETURN_AFTER_CUTOFF),
             **self.forgeries(deals),
             **self.unproven(deals),
         }

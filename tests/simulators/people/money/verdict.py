@@ -20,10 +20,8 @@ from tests.simulators.people.truth import Deal, Flow, Guest, euros, margin
 
 _TOP_UPS, _REFUNDS, _TAKINGS = "guests' top-ups", "guests' refunds", "traders' takings"
 _LOST_DEVICE_RISKS: Final = (
-    Risk.SURPLUS,
     Risk.REJECTED,
     Risk.GUESSED,
-    Risk.BALANCE_SYNCS,
     Risk.CANCELLED_TAPS,
     Risk.LEFT_BEHIND,
 )
@@ -91,10 +89,10 @@ def _check_surplus(festival: Festival, tolerance: Tolerance, journal: EventJourn
         owed += max(0, cents - through_others - expired_under_old_numbers(festival, guest))
     hidden = sum(deal.shortage for deal in truth.deals_of(""))
     hidden += sum(deal.size for deal in others if _may_hide_surplus(deal))
-    named = journal.risks[Risk.SURPLUS]
+    named = journal.unattributed_minor
     message = (
         f"guests lack top-ups of {euros(owed)}, shortages hide at most {euros(hidden)}, "
-        f"and Summary names a surplus of {euros(named)}"
+        f"and the debt to unknown guests is {euros(named)}"
     )
     festival.require(owed - hidden <= named, Assertion.VERDICT_TRUE, message)
 

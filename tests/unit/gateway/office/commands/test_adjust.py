@@ -174,11 +174,11 @@ def test_an_earlier_choice_stays_with_its_own_gap_until_it_is_replaced(event):
     event.guest.sell(event.dead.log, 200_00)
     event.guest.top_up(event.till.log, 5_00)
     event.command("night", "write-off", "Bar A")
-    assert accept("--count-as=sales") == {(200_00, 0)}
-    event.guest.tap(event.dead.log, Operation.PAYOUT, 5_00)
+    assert accept("--count-as=cash") == {(0, -200_00)}
+    event.guest.sell(event.dead.log, 5_00)
     event.guest.top_up(event.till.log, 100)
-    assert accept() == {(200_00, 0), (0, -5_00)}
-    assert accept("--count-as=cash") == accept() == {(0, -200_00), (0, -5_00)}
+    assert accept() == {(0, -200_00), (5_00, 0)}
+    assert accept("--count-as=sales") == accept() == {(200_00, 0), (5_00, 0)}
 
 
 @pytest.mark.parametrize(("choice", "amounts"), [("sales", (200_00, 0)), ("cash", (0, -200_00))])
@@ -190,7 +190,7 @@ def test_manager_tells_a_last_sale_from_a_cash_payout(event, choice, amounts):
     assert [(one["sales_minor"], one["top_ups_minor"]) for one in event.listed()] == [amounts]
 
 
-def test_dead_tills_correction_of_the_chip_is_no_top_up(event):
+def test_dead_tills_balance_sync_counts_as_a_top_up_until_it_is_corrected(event):
     event.command("adjust", "correct", "10", f"--to=wristband:{event.number}", "--note=goodwill")
     event.guest.reissue(event.dead.log, event.guest, 10_00)
     event.sell_unseen(30_00)
@@ -200,6 +200,8 @@ def test_dead_tills_correction_of_the_chip_is_no_top_up(event):
     event.revoke_bar_a()
     assert "SEPA transfers" not in event.command("payouts", "run", "--allow-missing-taps")
     event.command("adjust", "missing-taps", "--decide=accept")
+    assert "SEPA transfers 1 EUR 189.00" in event.command("payouts", "run")
+    event.command("adjust", "correct", "10", f"--from=wristband:{event.number}", "--to=till:Bar A", "--note=a sync")
     assert "SEPA transfers 1 EUR 179.00" in event.command("payouts", "run")
     assert event.books() == (179_00, 0, 30_00)
 
