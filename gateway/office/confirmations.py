@@ -20,11 +20,14 @@ CONFIRMATIONS_FILE: Final = "confirmed-lists.json"
 def list_versions(views: DeviceViews) -> dict[str, str]:
     """Return an identifier of the current version of everything that has been published, by its label."""
     prices, staff, config = views.catalogue.current(), views.staff.current(), views.venue.document()
-    deliveries = b"".join(sorted(delivery.encode() for delivery in views.stock.deliveries()))
+    records = [one.encode() for one in views.stock.deliveries()] + [
+        one.encode() for one in views.stock.counts.trusted()
+    ]
+    stock = b"".join(sorted(records))
     digests = {
         "Prices": prices and prices.digest,
         "Staff": staff and staff.digest,
-        "Stock": deliveries and hashlib.sha256(deliveries).digest(),
+        "Stock": stock and hashlib.sha256(stock).digest(),
         "Settings": config and config.digest,
     }
     return {label: digest.hex() for label, digest in digests.items() if digest}

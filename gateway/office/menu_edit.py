@@ -9,6 +9,7 @@ contradicts it is refused.
 """
 
 import json
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -91,12 +92,15 @@ class MenuEdit:
 
     @property
     def renames(self) -> dict[str, str]:
-        """The old names by the new ones. Another letter case keeps the product, so it is no rename."""
+        """The old names by the new ones. A row that leaves or joins other rows of one product is no rename."""
         kept = (row for row in self.rows if not row.is_removed)
-        names = (
-            (row.cells["product"], self.shown.rows[row.origin]["product"]) for row in kept if row.origin is not None
-        )
-        return {new: old for new, old in names if new.casefold() != old.casefold()}
+        names = {
+            (row.cells["product"].casefold(), self.shown.rows[row.origin]["product"].casefold())
+            for row in kept
+            if row.origin is not None
+        }
+        new_names, old_names = Counter(new for new, _ in names), Counter(old for _, old in names)
+        return {new: old for new, old in names if new != old and new_names[new] == old_names[old] == 1}
 
     def apply(self, current: ListTable, warn: Callable[[str], None]) -> ListTable:
         heading = _time_column(self.hours) if any(row.new_price for row in self.rows) else ""

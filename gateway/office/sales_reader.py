@@ -15,11 +15,16 @@ from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.takings_index import TakingsIndex
 from mesh.errors import LocalError
 from mesh.office.payouts.planning import event_config
+from mesh.office.stock import StockSurvey, mark_devices, sold_since_counts
 from mesh.payments.entries.stock import StockKey
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.partial_amounts import find_unheard
 from mesh.payments.service.night import open_night
 from mesh.payments.views.config.bars import Bars
+from mesh.payments.views.lists.catalogue import current_product_names
 from mesh.payments.views.lists.staff import cashier_names
+from mesh.payments.views.lists.stock import StockLevel, StockPlaces
+from mesh.payments.views.lists.stock_counts import SalesSinceCounts
 from mesh.payments.views.night.adjustments import night_adjustments
 from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.drawers import drawers_of_night
@@ -28,11 +33,12 @@ from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.provisional import Finality, find_finality
 from mesh.payments.views.night.report import Drawer
 from mesh.payments.views.night.scope import WHOLE_EVENT, NightIndex, Scope, scope_kind
-from mesh.payments.views.register.sales import ProductNameLookup, product_names
+from mesh.payments.views.register.sales import ProductNameLookup
 from mesh.payments.views.reports.drawers import Drawers, read_drawers
 from mesh.payments.views.reports.top_up_search import TopUpIndex
 from mesh.progress import show_step
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.shell.system.runtime import unix_ms
 
 CACHE_DIRECTORY: Final = "sales-cache"
 TURN_S: Final = 5.0
@@ -60,6 +66,7 @@ class Sales:
     bars: Bars
     sellers: Sellers
     drawers: Drawers
+    stock: Mapping[StockKey, StockLevel]
     _reports: dict[str, TakingsReport] = field(default_factory=dict)
 
     def select(self, night: str) -> tuple[Period, TakingsReport]:
@@ -78,6 +85,7 @@ class SalesReader:
         self._is_awaited = is_awaited
         self.top_ups = TopUpIndex()
         self._index = TakingsIndex(venue / CACHE_DIRECTORY)
+        self._since_counts: SalesSinceCounts | None = None
         self._resume_at = 0
         self._progress = Progress("Reading the sales")
         """Shared with the previous snapshot, whose pages show it advancing."""
@@ -104,10 +112,21 @@ class SalesReader:
             scope, finality = Scope(scope_kind(night), night.number), find_finality(holdings, night.number)
             periods[str(night.number)] = Period(scope, finality, drawers_of_night(shifts, night.number))
         adjustments = place_adjustments((signed.body for signed in night_adjustments(views, nights)), views)
-        currency, name_of = event_config(views).currency, product_names(views.catalogue.known())
+        currency, name_of = event_config(views).currency, current_product_names(views.catalogue.known())
         cashiers, bars = cashier_names(views.staff.known()), views.venue.bars()
         sellers = Sellers(holdings)
-        return Sales(currency, copy(self._index), name_of, periods, adjustments, cashiers, bars, sellers, drawers)
+        self._since_counts = self._since_counts or SalesSinceCounts(views.root)
+        index, stock = copy(self._index), stock_levels(holdings, self._index, self._since_counts)
+        return Sales(currency, index, name_of, periods, adjustments, cashiers, bars, sellers, drawers, stock)
+
+
+def stock_levels(holdings: Holdings, index: TakingsIndex, since_counts: SalesSinceCounts) -> dict[StockKey, StockLevel]:
+    views = holdings.views
+    places = StockPlaces(views.stock, views.venue.bars(), views.catalogue)
+    if not places.delivered:
+        return {}
+    sold, sold_since = index.quantities_sold(places.key), sold_since_counts(holdings, places, since_counts)
+    return {key: places.level(key, sold[key], sold_since[key]) for key in places.delivered}
 
 
 def _cached_index(venue: Path, holdings: Holdings, reporter: NightReporter) -> TakingsIndex:
@@ -125,10 +144,24 @@ def count_sales(venue: Path, key: Callable[[str, str, int], StockKey]) -> Mappin
         return _cached_index(venue, holdings, reporter).quantities_sold(key)
 
 
+def survey_stock(venue: Path) -> StockSurvey:
+    """Return what the office knows now. Call it before an action interrupts the office's sync."""
+    now_ms = unix_ms()
+    with open_night(venue / MANAGER_DIRECTORY) as (holdings, reporter):
+        views = holdings.views
+        return StockSurvey(
+            time_ms=now_ms,
+            marks=mark_devices(holdings, now_ms, reporter.clock_offsets_ms),
+            deliveries=views.stock.deliveries(),
+            levels=stock_levels(holdings, _cached_index(venue, holdings, reporter), SalesSinceCounts(views.root)),
+            unheard=[register.name for register in find_unheard(reporter.report())],
+        )
+
+
 def cached_journal(venue: Path, holdings: Holdings, reporter: NightReporter) -> EventJournal:
     views = holdings.views
     nights, index = find_nights(views), _cached_index(venue, holdings, reporter)
-    takings = index.report(None, product_names(views.catalogue.known()))
+    takings = index.report(None, current_product_names(views.catalogue.known()))
     adjustments = (signed.body for signed in night_adjustments(views, nights))
     takings.add_adjustments(place_adjustments(adjustments, views), None)
     return build_journal(holdings, reporter, reporter.report(), takings, Sellers(holdings))

@@ -9,7 +9,7 @@ from gateway.office.replica import Replica
 from gateway.office.text.lists import stock_rows
 from mesh.core.text import format_list
 from mesh.payments.remedies import CountStock
-from mesh.payments.views.lists.stock import StockLevel, StockPlaces
+from mesh.payments.views.lists.stock import StockLevel
 from mesh.payments.views.night.report import Problem, Severity
 
 _PRODUCTS_NAMED_MAX: Final = 5
@@ -19,17 +19,14 @@ def stock_levels(replica: Replica) -> list[tuple[str, str, StockLevel]] | None:
     """Return each bar and delivered product with its level, or None while the sales are being read."""
     if isinstance(replica.sales, Progress):
         return None
-    views = replica.holdings.views
-    places = StockPlaces(views.stock, views.venue.bars(), views.catalogue)
-    return stock_rows(views, replica.sales.index.quantities_sold(places.key) if places.delivered else {})
+    return stock_rows(replica.holdings.views, replica.sales.stock)
 
 
 def oversold_problems(replica: Replica) -> Iterator[Problem]:
-    """Yield one for each bar. A product that has left the price list can no longer be counted, so it is left out."""
-    listed = {product.name for product in replica.prices.products} if replica.prices else set()
+    """Yield one for each bar."""
     oversold = defaultdict[str, list[str]](list)
     for bar, product, level in stock_levels(replica) or ():
-        if level.oversold and product in listed:
+        if level.oversold:
             oversold[bar].append(f"{level.oversold} {product}")
     for bar, products in oversold.items():
         text = f"{bar} has sold more than was delivered: {format_list(products, _PRODUCTS_NAMED_MAX)}"

@@ -2,15 +2,12 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
 
 from mesh.core.text import format_count, format_list
 from mesh.dashboard.text import natural_order
 from mesh.payments.formatting.partial_amounts import find_unheard, only_tills
-from mesh.payments.service.night import open_night
 from mesh.payments.views.night.report import DeviceState, NightReport, SellingDevice
-from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
 _ZONES_MAX: Final = 2
 
@@ -48,12 +45,6 @@ class Unheard:
         ordered = sorted(self.registers, key=lambda one: (not _is_overdue(one), natural_order(one.presence.zone or "")))
         zones = list(dict.fromkeys(register.presence.zone or "" for register in ordered))
         return format_list(zones, _ZONES_MAX) if all(zones) else format_count(len(self.registers), "register")
-
-
-def read_unheard_names(venue: Path) -> list[str]:
-    """Return the registers whose sales the office may lack. Call it before an action interrupts the office's sync."""
-    with open_night(venue / MANAGER_DIRECTORY) as (_, reporter):
-        return [register.name for register in find_unheard(reporter.report())]
 
 
 def _is_overdue(register: SellingDevice) -> bool:

@@ -11,7 +11,7 @@ Deposits are identified by name here, because concurrent lists can give one numb
 """
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -19,7 +19,6 @@ from mesh.office.spreadsheets.grid import Note, quoted
 from mesh.office.spreadsheets.prices import BadPrices, PriceRow
 from mesh.office.spreadsheets.sheet import format_problems
 from mesh.payments.entries.catalogue import Catalogue, Product
-from mesh.payments.entries.stock import StockKey
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.lists.stock import SalesCounter
 
@@ -92,69 +91,47 @@ def unlisted_deposits(rows: Sequence[PriceRow], deposits: Collection[Product], n
 def describe_new_returns(before: Catalogue | None, after: Catalogue, currency: Currency) -> Iterator[str]:
     """Name each button that starts to pay out, and those that the operator may take for their opposite."""
     names = {product.name.casefold(): product.name for product in after.products}
-    earlier = current_deposits([before] if before else [])
+    earlier = {deposit.number: deposit for deposit in before.deposits} if before else {}
     for deposit in after.deposits:
         if lookalike := names.get(f"{deposit.name} back".casefold()):
             yield f"{lookalike} charges its price, but looks like the button that refunds {deposit.name}. Rename it."
         effect = f"is not on sale, and each return pays out {currency.format(deposit.price_minor)}. {_WAY_OUT}"
-        if (old := earlier.get(deposit.name.casefold())) is None:
+        if (old := earlier.get(deposit.number)) is None:
             yield f"{deposit.name} becomes a deposit: it {effect}"
+        elif old.name.casefold() != deposit.name.casefold():
+            yield f"{old.name} is now called {deposit.name}, and stays returnable: it {effect}"
         elif old.deposit != old.number and deposit.deposit == deposit.number:
             yield f"{deposit.name} is no product's deposit now, but stays returnable: it {effect}"
 
 
 def deposit_warnings(
-    deposits: Collection[Product],
-    known: Sequence[Catalogue],
-    after: Catalogue,
-    renames: Mapping[str, str],
-    currency: Currency,
-    count_sales: SalesCounter | None,
+    current: Sequence[Catalogue], after: Catalogue, currency: Currency, count_sales: SalesCounter | None
 ) -> Iterator[str]:
-    """Warn of each change after which a guest would not get back the deposit that they paid.
-
-    `known` has every list that was published, and `renames` the old name of each product that this edit renames.
-    """
-    changes = [(old, text) for old in deposits if (text := _describe_change(old, deposits, after, renames, currency))]
+    """Warn of each change after which a guest would not get back the deposit that they paid."""
+    deposits = current_deposits(current).values()
+    changes = [(old, text) for old in deposits if (text := _describe_change(old, current[0], after, currency))]
     sold = count_sales(lambda register, bar, product: ("", product)) if changes and count_sales else None
-    current = {deposit.number for deposit in deposits}
-    former = {old.number: old for catalogue in known for old in catalogue.deposits if old.number not in current}
     for deposit, change in changes:
-        out = "Guests may still have some" if sold is None else _describe_out(deposit, former.values(), sold, currency)
-        yield f"WARNING: {change}. {out}."
+        if sold is None:
+            yield f"WARNING: {change}. Guests may still have some."
+        elif (out := sold.get(("", deposit.number), 0)) <= 0:  # This includes any that were sold as ordinary products.
+            yield f"WARNING: {change}. None is out by the sales that have synced, but a register may have more."
+        else:
+            total = currency.format(out * deposit.price_minor)
+            yield f"WARNING: {change}. Up to {out} may still be out ({total}), by the sales that have synced."
 
 
-def _describe_out(deposit: Product, former: Iterable[Product], sold: Mapping[StockKey, int], currency: Currency) -> str:
-    """Renaming makes a new product, and no list records which one it replaces. So each name has its own count."""
-    out = sold.get(("", deposit.number), 0)  # This includes any that were sold as an ordinary product.
-    if others := ", ".join(f"{old.name} {count}" for old in former if (count := sold.get(("", old.number)))):
-        counts = f"Synced sales less returns: {deposit.name} {out}"
-        return f"Some may still be out. {counts}. If it was renamed, add its earlier names from among these: {others}"
-    if out <= 0:
-        return "None is out under this name by the sales that have synced, but a register may have more"
-    total = currency.format(out * deposit.price_minor)
-    return f"Up to {out} may still be out ({total}) under this name, by the sales that have synced"
-
-
-def _describe_change(
-    old: Product, deposits: Collection[Product], after: Catalogue, renames: Mapping[str, str], currency: Currency
-) -> str | None:
-    renamed = next((deposit for deposit in after.deposits if renames.get(deposit.name) == old.name), None)
-    namesake = next((product for product in after.products if product.name.casefold() == old.name.casefold()), None)
-    if not (renamed or namesake) and _GENERATED_NAME.fullmatch(old.name):  # Such a name depends on the other amounts.
-        generated = (deposit for deposit in after.deposits if _GENERATED_NAME.fullmatch(deposit.name))
-        renamed = next((deposit for deposit in generated if deposit.price_minor == old.price_minor), None)
-    for new in (renamed, namesake):
-        if new and new in after.deposits and new.price_minor != old.price_minor:
-            refund, paid = currency.format(new.price_minor), currency.format(old.price_minor)
-            return f"each returned {new.name} will refund {refund}, even if the guest paid {paid}"
-    if renamed:
-        return f"once the deposit {old.name} is removed, registers accept its returns only as {renamed.name}"
-    if namesake in after.deposits:
+def _describe_change(old: Product, before: Catalogue, after: Catalogue, currency: Currency) -> str | None:
+    same = next((product for product in after.products if product.name.casefold() == old.name.casefold()), None)
+    if old in before.products:  # It may be renamed. In a concurrent list, its number may mean another product.
+        same = after.product(old.number) or same
+    if same and same in after.deposits and same.price_minor != old.price_minor:
+        refund, paid = currency.format(same.price_minor), currency.format(old.price_minor)
+        return f"each returned {same.name} will refund {refund}, even if the guest paid {paid}"
+    if same in after.deposits:
         return None
-    if namesake:
+    if same:
         return f"once {old.name} is on sale, its button charges, and no register accepts its returns"
-    # A file cannot say that it renames a row.
-    added = {deposit.number for deposit in after.deposits}.difference(deposit.number for deposit in deposits)
+    added = {deposit.number for deposit in after.deposits}.difference(deposit.number for deposit in before.deposits)
     exception = ", unless a new deposit stands in for it, at that one's price" if added else ""
     return f"once the deposit {old.name} is removed, no register accepts its returns{exception}"

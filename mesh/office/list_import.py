@@ -4,8 +4,8 @@ Each action passes what it assumed to `note`, and its preview to `review`, which
 closed meanwhile. With `dry_run`, no file changes.
 """
 
-from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib.metadata import entry_points
@@ -14,10 +14,8 @@ from typing import Final
 
 import trio
 
-from mesh.core.device_name import folded_name
 from mesh.core.text import format_count
 from mesh.errors import LocalError
-from mesh.limits import STOCK_NUMBER_MAX
 from mesh.office.deposits import (
     check_returnable,
     current_deposits,
@@ -32,39 +30,40 @@ from mesh.office.list_table import ListTable, price_table, staff_table
 from mesh.office.lists import (
     ListRejected,
     build_catalogue,
-    plan_delivery,
     plan_prices,
     plan_staff,
-    record_delivery,
     record_prices,
     record_staff,
-    stranded_stock_warnings,
 )
+from mesh.office.renames import NO_RENAMES, Renames
 from mesh.office.sold_out import set_sold_out
 from mesh.office.spreadsheets.grid import Grid, Note
 from mesh.office.spreadsheets.prices import PriceRow, TaxRules, read_prices
 from mesh.office.spreadsheets.staff import StaffRow, read_staff
 from mesh.office.spreadsheets.stock import read_stock
 from mesh.office.state import OfficeState, load_office
+from mesh.office.stock import (
+    StockSurvey,
+    expected_stock,
+    plan_count,
+    plan_delivery,
+    record_count,
+    record_delivery,
+    stranded_stock_warnings,
+)
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.staff import StaffList
-from mesh.payments.entries.stock import StockKey
 from mesh.payments.formats.currency import Currency
 from mesh.payments.remedies import PublishPrices, Refusal
 from mesh.payments.views.config.automerge_document import FiscalCountry
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.lists.bar_names import BarNames
 from mesh.payments.views.lists.price_review import PriceReview, review_prices
-from mesh.payments.views.lists.stock import SalesCounter, StockPlaces
+from mesh.payments.views.lists.stock import SalesCounter, stocked_products
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
 
 PRICES_GROUP: Final = "tapmesh.prices"
-_NO_STOCK: Final[StockKey] = ("", 0)
-_COUNT_AGAIN: Final = (
-    "The office cannot tell whether a register that was out of contact sold before or after your count. "
-    "For exact stock, count again while all are in contact."
-)
 
 type ListSource = bytes | Callable[[ListTable], ListTable]
 """A file, or a change to the current list."""
@@ -102,10 +101,12 @@ class DeliveryPreview:
     """By bar and product number."""
     bars: Sequence[str]
     warnings: Sequence[str]
-    counted: Mapping[tuple[str, int], int] | None = None
-    """What a stock count found. `quantities` are then its differences from the expected stock."""
-    uncertain_bars: Collection[str] = ()
-    """The counted bars whose expected stock is unknown, because some of their sales may be missing."""
+
+
+@dataclass(frozen=True, slots=True)
+class CountPreview(DeliveryPreview):
+    expected: Mapping[tuple[str, int], int | None]
+    """What each row should find; None if some sales may be missing."""
 
 
 def import_prices(
@@ -116,31 +117,28 @@ def import_prices(
     *,
     dry_run: bool = False,
     count_sales: SalesCounter | None = None,
-    renames: Mapping[str, str] | None = None,
+    renames: Renames = NO_RENAMES,
 ) -> PricePreview:
-    """`renames` has the old name of each renamed product."""
+    """`renames` has the products that the operator has renamed."""
     office = trio.run(partial(load_office, venue, read_only=dry_run))
     _check_restored(venue, data, note)
     current = office.views.catalogue.rivals()
     review(preview := preview_prices(office, data, note, count_sales, renames), office.config)
     if not (dry_run or preview.is_unchanged):
-        published = trio.run(record_prices, venue, preview.rows, current)
-        _follow_sold_out(office, published, renames or {})
+        published = trio.run(record_prices, venue, preview.rows, current, renames)
+        _follow_sold_out(office, published)
     return preview
 
 
-def _follow_sold_out(office: OfficeState, after: Catalogue, renames: Mapping[str, str]) -> None:
-    """The switches go by number, which changes with a product's name, and with its place among its namesakes."""
+def _follow_sold_out(office: OfficeState, after: Catalogue) -> None:
+    """The switches go by number, which changes with a product's place among its namesakes."""
     before, sold_out = office.views.catalogue.current() or Catalogue(()), office.config.sold_out
     old_numbers = {(product.name, product.bars): product.number for product in before.products}
     still_sold_out = sold_out.intersection(old_numbers.values())
     goods, switches = set(after.products).difference(after.deposits), defaultdict[bool, list[int]](list)
     for product in goods:
-        old_name = renames.get(product.name, product.name)
-        # A product whose bars have changed is found by its name, unless it had several rows.
-        namesakes = [number for (name, _), number in old_numbers.items() if name == old_name]
-        by_name = namesakes[0] if product.name in renames and len(namesakes) == 1 else product.number
-        old_number = old_numbers.get((old_name, product.bars), by_name)
+        old_name = (before.product(product.number) or product).name
+        old_number = old_numbers.get((old_name, product.bars), product.number)
         if (is_sold_out := old_number in still_sold_out) != (product.number in sold_out):
             switches[is_sold_out].append(product.number)
     for is_sold_out, numbers in sorted(switches.items()):
@@ -198,71 +196,26 @@ def import_count(
     venue: Path,
     data: bytes | Grid,
     note: Note,
-    review: Callable[[DeliveryPreview], None],
+    review: Callable[[CountPreview], None],
+    survey: StockSurvey,
     *,
-    count_sales: SalesCounter,
-    unheard: Collection[str],
-    recount_sales: SalesCounter,
     dry_run: bool = False,
-) -> DeliveryPreview:
-    """Record a stock count, as a delivery of its differences. Nothing is reviewed or recorded if there are none.
-
-    `unheard` names the registers whose sales the office may lack. The count already reflects those sales, so
-    `recount_sales` reads them as late as possible. Any other sale that arrives after `count_sales` has read them is
-    taken to be later than the count, and is deducted from it.
-    """
-    preview = _read_quantities(venue, data, note, is_count=True, dry_run=dry_run)
-    views, counted = preview.office.views, preview.quantities
-    keys = {(bar, product): (folded_name(bar), product) for bar, product in counted}
-    delivered = views.stock.delivered()
-    places = StockPlaces(views.stock, views.venue.bars(), views.catalogue, keys.values())
-    preview, late = _warn_of_missing_sales(preview, places, unheard), set(map(folded_name, unheard))
-
-    def key_among(register: str, bar: str, product: int, *, is_late: bool) -> StockKey:
-        return places.key(register, bar, product) if (folded_name(register) in late) == is_late else _NO_STOCK
-
-    synced = count_sales(partial(key_among, is_late=False))
-
-    def compare() -> DeliveryPreview:
-        sold = Counter(synced)
-        if late:
-            sold.update(recount_sales(partial(key_among, is_late=True)))
-        # The total delivered cannot be negative, even if more cups were returned than are found.
-        differences = {row: max(0, counted[row] + sold[key]) - delivered.get(key, 0) for row, key in keys.items()}
-        if max(map(abs, differences.values())) > STOCK_NUMBER_MAX:
-            raise ListRejected(f"a count can change the stock by at most {STOCK_NUMBER_MAX}. Nothing was recorded")
-        quantities = {row: change for row, change in differences.items() if change}
-        return replace(preview, quantities=quantities, counted=counted if quantities else None)
-
-    if (count := compare()).quantities:
-        plan_delivery(count.office, count.quantities, again=True)
-        review(count)
-        if count.uncertain_bars and not dry_run:
-            note(_COUNT_AGAIN)
-        if not dry_run and (count := compare()).quantities:  # A prompt may have been open for a long time.
-            trio.run(partial(record_delivery, venue, count.quantities, again=True))
-            # A register that has only just lost its connection is not among the unheard yet.
-            latest = recount_sales(partial(key_among, is_late=False))
-            if (since := sum(latest.get(key, 0) - synced.get(key, 0) for key in keys.values())) > 0:
-                note(
-                    f"Sales of {format_count(since, 'item')} arrived after the preview, and are deducted from your "
-                    "count. If they were made before you counted, enter the count again."
-                )
-    return count
-
-
-def _warn_of_missing_sales(count: DeliveryPreview, places: StockPlaces, unheard: Collection[str]) -> DeliveryPreview:
-    """A count already reflects the sales that have not synced, so they are deducted twice once they arrive."""
-    warnings = {}
-    for bar in count.bars:
-        keys = ((folded_name(bar), product) for place, product in count.quantities if place == bar)
-        registers = {register for key in keys for register, _ in places.sources(key)}
-        if names := sorted(name for name in unheard if folded_name(name) in registers):
-            warnings[bar] = (
-                f"WARNING: the expected stock at {bar} is unknown, because sales may be missing from "
-                f"{', '.join(names)}. Sync first, or those sales will be deducted from your count when they arrive."
+) -> CountPreview:
+    """Record a stock count as of the survey. One that matches is recorded too, because sales may be missing."""
+    read = _read_quantities(venue, data, note, is_count=True, dry_run=dry_run)
+    count, bars = plan_count(read.office.views, read.quantities, survey), read.office.views.venue.bars()
+    unheard = {bar: sorted(name for name in survey.unheard if bars.has_served(name, bar)) for bar in read.bars}
+    for bar, names in unheard.items():
+        if names:
+            note(
+                f"The expected stock at {bar} is unknown, because sales may be missing from {', '.join(names)}. "
+                "Those made before this count will not reduce it."
             )
-    return replace(count, warnings=[*count.warnings, *warnings.values()], uncertain_bars=set(warnings))
+    expected = {row: None if unheard[row[0]] else expected_stock(count, survey, *row) for row in read.quantities}
+    review(preview := CountPreview(read.office, read.quantities, read.bars, read.warnings, expected))
+    if not dry_run:
+        trio.run(record_count, venue, count)
+    return preview
 
 
 def _read_quantities(venue: Path, data: bytes | Grid, note: Note, *, is_count: bool, dry_run: bool) -> DeliveryPreview:
@@ -271,7 +224,7 @@ def _read_quantities(venue: Path, data: bytes | Grid, note: Note, *, is_count: b
     if catalogue is None:
         first = PublishPrices().phrase(": see '{} --help'", "")
         raise Refusal("there is no price list yet, so nothing was recorded. Publish one first", first)
-    products = {product.name: product.number for product in reversed(catalogue.products)}  # The first row counts.
+    products = stocked_products(office.views.stock, office.views.catalogue)
     spellings = office.views.stock.bar_names([*office.enrolled_bars, *registers])
     quantities = read_stock(data, products, list(spellings.values()), note=note, is_count=is_count)
     bars = sorted({bar for bar, _ in quantities})
@@ -284,7 +237,7 @@ def preview_prices(
     data: ListSource,
     note: Note,
     count_sales: SalesCounter | None = None,
-    renames: Mapping[str, str] | None = None,
+    renames: Renames = NO_RENAMES,
 ) -> PricePreview:
     """Read a list and compare it with the office's current one. Raises `LocalError` if it cannot be published."""
     config, bars, current = office.config, office.read_bar_names(), office.views.catalogue.rivals()
@@ -306,10 +259,9 @@ def preview_prices(
     rows = _resolve_bars(rows, bars, note)
     if not callable(data):
         rows += list(unlisted_deposits(rows, deposits.values(), note))
-    catalogue = plan_prices(office, rows)
+    catalogue = plan_prices(office, rows, renames)
     review = review_prices(before, catalogue, config.currency, bars)
-    known = office.views.catalogue.known()
-    of_deposits = deposit_warnings(deposits.values(), known, catalogue, renames or {}, config.currency, count_sales)
+    of_deposits = deposit_warnings(current, catalogue, config.currency, count_sales)
     review = replace(review, warnings=(*of_deposits, *review.warnings))
     advice = [*describe_new_returns(before, catalogue, config.currency), *stranded_stock_warnings(office, catalogue)]
     return PricePreview(rows, review, current == [catalogue], advice, before)

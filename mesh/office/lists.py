@@ -1,13 +1,13 @@
-"""The office's lists: prices, staff, stock deliveries and vouchers.
+"""The office's lists: prices, staff and vouchers.
 
 Each `plan_*` function checks a list and returns what would be published, without writing. Each `record_*` function
 appends that to the manager's control log, from where it replicates. A new price or staff list supersedes all that the
-manager knows, while deliveries add up. Vouchers need no entry, because registers verify them with a shared key.
+manager knows. Vouchers need no entry, because registers verify them with a shared key.
 """
 
 import secrets
-from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -21,16 +21,16 @@ from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NAME_CHARS_MAX, PRODUCTS_MAX
 from mesh.office.deposits import current_deposits, keep_deposits
 from mesh.office.manager import open_manager
+from mesh.office.renames import NO_RENAMES, Renames, number_rows
 from mesh.office.spreadsheets.prices import PriceRow
 from mesh.office.spreadsheets.staff import StaffRow
 from mesh.office.state import OfficeState
 from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.payments.entries.staff import HASH_BYTES, SALT_BYTES, Cashier, StaffList, decode_staff, hash_pin
-from mesh.payments.entries.stock import Delivery
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.formats.rules_history import rules_of
-from mesh.payments.remedies import DeliverStock, Refusal, UseNewestRules, advise
+from mesh.payments.remedies import Refusal, UseNewestRules
 from mesh.payments.running.device import require_edit_quota
 from mesh.payments.views.lists.catalogue import product_name
 from mesh.payments.views.lists.numbering import stable_numbers
@@ -47,7 +47,7 @@ class ListRejected(LocalError):
     """A list is too large or inconsistent; nothing was changed."""
 
 
-def _require_fit(body: bytes, advice: Callable[[], str]) -> None:
+def require_fit(body: bytes, advice: Callable[[], str]) -> None:
     if len(body) > ENTRY_BODY_BYTES_MAX:
         raise ListRejected(
             f"the list needs {len(body)} bytes, but the total size limit is {ENTRY_BODY_BYTES_MAX}; nothing was "
@@ -63,10 +63,15 @@ def _require_reviewed(current: Sequence[object], reviewed: Sequence[object] | No
 # -- Prices ------------------------------------------------------------------------------------------------------------
 
 
-def plan_prices(office: OfficeState, rows: Sequence[PriceRow]) -> Catalogue:
+def plan_prices(office: OfficeState, rows: Sequence[PriceRow], renames: Renames = NO_RENAMES) -> Catalogue:
     """Return the list that would be published, which is the current one if nothing changes."""
     current = office.views.catalogue.rivals()
-    catalogue = build_catalogue(rows, current, office.views.catalogue.known())
+    # A name that has stock keeps meaning that product, unless it is renamed too. Two stocks cannot share a name.
+    numbers = {product for _, product in office.views.stock.delivered()}
+    stocked = {product_name(office.views.catalogue, number).casefold() for number in numbers if renames}
+    stocked -= {old.casefold() for old in renames.values()}
+    renames = {new: old for new, old in renames.items() if new.casefold() not in stocked}
+    catalogue = build_catalogue(rows, current, office.views.catalogue.known(), renames)
     if not rules_of(office.views.money_rules()).has_bars and len({row.name.casefold() for row in rows}) < len(rows):
         raise Refusal("older registers allow only one row per product. Update every device, then ", UseNewestRules())
     if current != [catalogue]:
@@ -75,24 +80,26 @@ def plan_prices(office: OfficeState, rows: Sequence[PriceRow]) -> Catalogue:
 
 
 async def record_prices(
-    venue: Path, rows: Sequence[PriceRow], reviewed: Sequence[Catalogue] | None = None
+    venue: Path, rows: Sequence[PriceRow], reviewed: Sequence[Catalogue] | None = None, renames: Renames = NO_RENAMES
 ) -> Catalogue:
     """Publish a price list and return it. Idempotent. If `reviewed` is given, it may replace only those lists."""
     async with open_manager(venue) as device:
-        catalogue = plan_prices(OfficeState.of(venue, device), rows)
+        catalogue = plan_prices(OfficeState.of(venue, device), rows, renames)
         if device.views.catalogue.rivals() != [catalogue]:
             _require_reviewed(device.views.catalogue.rivals(), reviewed)
             await device.append(Lane.CONTROL, Kind.CATALOGUE, catalogue.encode())
     return catalogue
 
 
-def build_catalogue(rows: Sequence[PriceRow], current: Sequence[Catalogue], known: Sequence[Catalogue]) -> Catalogue:
+def build_catalogue(
+    rows: Sequence[PriceRow], current: Sequence[Catalogue], known: Sequence[Catalogue], renames: Renames = NO_RENAMES
+) -> Catalogue:
     """Return the list that replaces the `current` ones, or raise :class:`ListRejected` if devices would reject it."""
     rows = keep_deposits(rows, current_deposits(current))
     _check_namesakes(rows)
     if len(rows) > PRODUCTS_MAX:
         raise ListRejected(f"with its deposits, the list exceeds {PRODUCTS_MAX} products. Nothing was published")
-    products = assign_numbers(rows, known)
+    products = assign_numbers(rows, known, renames)
     if len(current) == 1 and current[0].products == products:
         return current[0]
     for product in products:
@@ -102,7 +109,7 @@ def build_catalogue(rows: Sequence[PriceRow], current: Sequence[Catalogue], know
                 f"{longest[:NAME_CHARS_MAX]!r}...; nothing was published. Separate the bars with commas"
             )
     body = Catalogue(products, tuple(catalogue.digest for catalogue in current)).encode()
-    _require_fit(body, partial(_describe_sizes, products))
+    require_fit(body, partial(_describe_sizes, products))
     return decode_catalogue(body)
 
 
@@ -134,24 +141,12 @@ def _describe_sizes(products: Sequence[Product]) -> str:
     return f"Of these, {shares}. {sizes[0][2]}, or list fewer products"
 
 
-def assign_numbers(rows: Sequence[PriceRow], before: Sequence[Catalogue]) -> tuple[Product, ...]:
+def assign_numbers(
+    rows: Sequence[PriceRow], before: Sequence[Catalogue], renames: Renames = NO_RENAMES
+) -> tuple[Product, ...]:
     """Turn rows into numbered products. `before` has every earlier list, newest first."""
-    published = (
-        (product.number, key)
-        for catalogue in before
-        for product, key in zip(catalogue.products, _row_keys(catalogue.products), strict=True)
-    )
-    keys = list(_row_keys(rows))
-    numbers = stable_numbers(keys, published)
-    return tuple(_product(row, numbers[key], numbers) for row, key in zip(rows, keys, strict=True))
-
-
-def _row_keys(rows: Iterable[PriceRow | Product]) -> Iterator[str]:
-    """Yield each row's name, with a line break for each earlier row of that name."""
-    seen = Counter[str]()
-    for name in (row.name.casefold() for row in rows):
-        yield name + "\n" * seen[name]
-        seen[name] += 1
+    numbers = number_rows(rows, before, renames)
+    return tuple(_product(row, number, numbers) for row, number in zip(rows, numbers.values(), strict=True))
 
 
 def _product(row: PriceRow, number: int, numbers: Mapping[str, int]) -> Product:
@@ -175,7 +170,7 @@ def plan_staff(office: OfficeState, people: Sequence[StaffRow]) -> StaffList:
     numbers = stable_numbers((person.name for person in people), published)
     cashiers = tuple(Cashier(numbers[person.name.casefold()], person.name, _PIN_TO_GENERATE) for person in people)
     planned = StaffList(before.salt, cashiers, tuple(staff.digest for staff in current))
-    _require_fit(planned.encode(), lambda: "Shorten the names")  # Before hashing, which takes 20 ms for each PIN.
+    require_fit(planned.encode(), lambda: "Shorten the names")  # Before hashing, which takes 20 ms for each PIN.
     hashes = _known_hashes(people, before)
     cashiers = tuple(replace(cashier, hash=hashes.get(cashier.name, cashier.hash)) for cashier in cashiers)
     supervisors = _supervisors(people, cashiers, before)
@@ -236,59 +231,6 @@ async def record_staff(
             drafts.insert(0, EntryDraft(Lane.CONTROL, Kind.SUPERVISORS, staff.encode_supervisors()))
         await device.with_pen(lambda writer: writer.append_all(drafts))
     return replace(decode_staff(staff.encode()), supervisors=staff.supervisors), pins
-
-
-# -- Stock -------------------------------------------------------------------------------------------------------------
-
-
-def stranded_stock_warnings(office: OfficeState, after: Catalogue) -> list[str]:
-    """Return a warning for each delivered product that the list `after` drops or renames."""
-    names = {one.number: one.name for catalogue in office.views.catalogue.rivals() for one in catalogue.products}
-    deliveries = defaultdict[int, list[str]](list)
-    bars = office.views.stock.bar_names(())
-    for (bar, product), quantity in office.views.stock.delivered().items():
-        if quantity and product in names and after.product(product) is None:
-            deliveries[product].append(f"{quantity} to {bars[bar]}")
-    return [
-        advise(
-            f"WARNING: {names[product]} is no longer on the price list, but has stock (delivered: {', '.join(places)})"
-            ". Stock does not follow a new name, and the online shop can no longer order the old one. If you renamed "
-            "it, publish the old name again, or record the remaining stock under the new name ",
-            DeliverStock().phrase("with '{}'.", "as a delivery."),
-        )
-        for product, places in deliveries.items()
-    ]
-
-
-def plan_delivery(office: OfficeState, quantities: Mapping[tuple[str, int], int], *, again: bool) -> Delivery | None:
-    """Check quantities by (bar, product number). Return None for a duplicate delivery, unless `again` is set."""
-    stock = office.views.stock
-    places = Delivery(quantities).places
-    repeats = [delivery.again for delivery in stock.deliveries() if delivery.places == places]
-    if repeats and not again:
-        return None
-    delivered = stock.delivered()
-    for (bar, product), quantity in quantities.items():
-        available = delivered.get((folded_name(bar), product), 0)
-        if available + quantity < 0:
-            name = product_name(office.views.catalogue, product)
-            raise ListRejected(
-                f"cannot remove {-quantity} {name} from {bar}: only {available} were delivered there. Nothing was "
-                "recorded: correct the list and try again"
-            )
-    delivery = Delivery(quantities, max(repeats, default=-1) + 1)
-    _require_fit(delivery.encode(), lambda: "Split the list into smaller files")
-    require_edit_quota(office.usage)
-    return delivery
-
-
-async def record_delivery(venue: Path, quantities: Mapping[tuple[str, int], int], *, again: bool) -> bool:
-    """Publish a delivery. Return False if it is a duplicate; see :func:`plan_delivery`."""
-    async with open_manager(venue) as device:
-        delivery = plan_delivery(OfficeState.of(venue, device), quantities, again=again)
-        if delivery is not None:
-            await device.append(Lane.CONTROL, Kind.STOCK, delivery.encode())
-        return delivery is not None
 
 
 # -- Vouchers ----------------------------------------------------------------------------------------------------------

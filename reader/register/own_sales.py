@@ -89,12 +89,11 @@ def stored_predecessors(device: Device) -> list[list[LogState]]:
     return predecessor_logs(device.certificate, stored)
 
 
-async def read_log_sales(device: Device, log: LogState) -> list[SaleBody]:
-    """Return the valid sales in another register's money log."""
+async def read_log_sales(device: Device, log: LogState) -> list[Entry]:
+    """Return the SALE entries in another register's money log, newest first. They are not validated."""
 
-    def read(store: BatchStore) -> list[SaleBody]:
-        sales = (entry for entry in newest_first([log], store.read_entries) if entry.kind == Kind.SALE)
-        return [decode_sale(entry.body) for entry in sales if _is_readable(device, log, entry)]
+    def read(store: BatchStore) -> list[Entry]:
+        return [entry for entry in newest_first([log], store.read_entries) if entry.kind == Kind.SALE]
 
     return await device.read_store(log.log_id, read)
 

@@ -10,11 +10,9 @@ import pytest
 
 from gateway.settlement.accounting.stock import ShopOrderRequest, ShopOrderState
 from gateway.settlement.accounting.venue_ledger import VenueLedger
-from mesh.payments.entries.stock import Delivery
-from mesh.payments.views.lists.stock import stock_levels_at
 from tests.support.choices import SCRIPTED
 from tests.support.histories.stock import NAMES, Evening
-from tests.support.register.stock import offered
+from tests.support.register.stock import offered, sold_at_register
 from tests.support.tiers import script_or_soak
 
 RANDOM_SEEDS: Final = range(60)
@@ -85,8 +83,9 @@ def test_register_knows_the_same_of_its_own_bar_as_long_as_the_shop_took_nothing
     with new_ledger(evening.venue.root) as ledger:
         ledger.accept(offered(evening.logs))
         stock = ledger.reports.stock()
-    signed = [sale for bar in evening.bars if bar.name == "Bar A" for sale in bar.sales]
-    delivered = Delivery(evening.delivered).places
-    known = stock_levels_at("Bar A", delivered, [*signed, *signed[:2]])
-    told = {shelf.product: (shelf.left, sum(shelf.lacked)) for shelf in stock if shelf.bar == "Bar A"}
-    assert {NAMES[product]: (level.left, level.oversold) for product, level in known.items()} == told
+    known = {
+        NAMES[product]: delivered - sold_at_register(evening.venue, evening.bars[0].logs, ("bar a", product))
+        for (bar, product), delivered in evening.delivered.items()
+        if bar == "Bar A"
+    }
+    assert known == {shelf.product: shelf.left - sum(shelf.lacked) for shelf in stock if shelf.bar == "Bar A"}

@@ -14,7 +14,6 @@ from mesh.core.kinds import Kind
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import LineKind, Tender
 from mesh.payments.entries.till import TillAction
-from mesh.payments.views.lists.stock import stock_levels_at
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import ScopeKind
 from mesh.payments.views.night.scope import WHOLE_EVENT, NightIndex, Scope
@@ -24,6 +23,7 @@ from tests.support.factory import Venue, Wristband
 from tests.support.histories.night import Evening, split_at_random
 from tests.support.night.logs import HeldLogs
 from tests.support.register.money_log import RegisterLog, by_tap, cash, line
+from tests.support.register.stock import sold_at_register
 from tests.support.tiers import seed_sweep
 from tests.support.workers import worker_replies
 
@@ -111,10 +111,7 @@ def test_quantities_sold_equal_the_stock_movements(tmp_path):
     sold = updated(tmp_path, HeldLogs(venue, [bar.log])).quantities_sold(
         lambda name, _, product: (name.lower(), product)
     )
-    levels = stock_levels_at("Bar", dict.fromkeys(sold, 10), sales)
-    assert (
-        sold == {("bar", product): level.taken for product, level in levels.items()} == {("bar", 1): 3, ("bar", 2): 2}
-    )
+    assert sold == {key: sold_at_register(venue, [bar.log], key) for key in sold} == {("bar", 1): 3, ("bar", 2): 2}
 
 
 def test_sales_are_kept_by_minute_until_a_third_hour(tmp_path):

@@ -1,6 +1,5 @@
 """`tapmesh stock`: record deliveries to bars and stock counts."""
 
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -8,20 +7,18 @@ import click
 import trio
 
 from gateway.office.commands.publish import network_options, try_publish
-from gateway.office.sales_reader import count_sales
+from gateway.office.sales_reader import survey_stock
 from gateway.office.text.lists import (
-    COUNT_MATCHES,
     count_rows,
-    delivered_rows,
     describe_delivery,
     movement_rows,
+    stock_rows,
 )
-from gateway.office.unheard import read_unheard_names
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file, yes_option
 from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, echo_lines
 from mesh.limits import STOCK_CSV_BYTES_MAX
-from mesh.office.list_import import DeliveryPreview, import_count, import_delivery
+from mesh.office.list_import import CountPreview, DeliveryPreview, import_count, import_delivery
 from mesh.office.state import load_office
 from mesh.payments.formatting.table import format_table
 
@@ -82,7 +79,7 @@ def count(counts: Path, venue: Path, *, dry_run: bool, yes: bool, **network: Any
     """Set the remaining stock to the numbers in COUNTS, a CSV, .xlsx or .ods file.
 
     The columns are those of a delivery. 0 means that nothing is left, and a product that is not listed stays as it is.
-    Sync with the bars first, because sales that arrive later are deducted from the count.
+    The count holds as of now: only later sales reduce it, even if earlier ones have yet to sync.
 
     \b
     Example:
@@ -90,19 +87,14 @@ def count(counts: Path, venue: Path, *, dry_run: bool, yes: bool, **network: Any
     """
     dialogue = ImportDialogue(dry_run, yes)
 
-    def review(preview: DeliveryPreview) -> None:
+    def review(preview: CountPreview) -> None:
         echo_lines([*format_table(count_rows(preview), "<<>>>"), *preview.warnings])
         if preview.warnings:
             dialogue.confirm("Record this count")
 
     data = read_list_file(counts, csv_bytes_max=STOCK_CSV_BYTES_MAX, meaning="the stock count")
-    unheard, sales = read_unheard_names(venue), partial(count_sales, venue)
-    recorded = import_count(
-        venue, data, dialogue.note, review, count_sales=sales, unheard=unheard, recount_sales=sales, dry_run=dry_run
-    )
-    if not recorded.counted:
-        echo_lines([COUNT_MATCHES, *recorded.warnings])
-    elif dry_run:
+    recorded = import_count(venue, data, dialogue.note, review, survey_stock(venue), dry_run=dry_run)
+    if dry_run:
         dialogue.end_dry_run()
     else:
         echo(f"Recorded a count of {describe_delivery(recorded)}")
@@ -113,12 +105,13 @@ def count(counts: Path, venue: Path, *, dry_run: bool, yes: bool, **network: Any
 @stock.command()
 @venue_option
 def show(venue: Path) -> None:
-    """Show delivered quantities by bar and product.
+    """Show the stock by bar and product, from the sales that the office has.
 
-    For the remaining stock, use 'tapmesh settlement stock'.
+    Delivered includes the differences that counts found. 'tapmesh settlement stock' also deducts online shop orders.
     """
-    rows = delivered_rows(trio.run(load_office, venue))
+    levels = sorted(stock_rows(trio.run(load_office, venue).views, survey_stock(venue).levels), key=lambda row: row[:2])
+    rows = [(bar, product, str(one.delivered), str(one.taken), str(one.left)) for bar, product, one in levels]
     if not rows:
         echo("No deliveries have been recorded. See 'tapmesh stock deliver --help'")
         return
-    echo_lines(format_table([("Bar", "Product", "Delivered"), *rows], "<<>"))
+    echo_lines(format_table([("Bar", "Product", "Delivered", "Sold", "Remaining"), *rows], "<<>"))

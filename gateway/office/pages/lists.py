@@ -49,7 +49,6 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _CHANGES_NAMED_MAX: Final = 5
 _PRODUCT_REMOVED: Final = "To stop selling a product only for now, use its Sold out switch. Then no button moves."
-_PRODUCT_RENAMED: Final = "A renamed product counts as a new one. Earlier sales and stock stay under the old name."
 _PERSON_RENAMED: Final = "A renamed person counts as a new one, with a new PIN. Earlier sales stay under the old name."
 _STOCK_ROWS_SHOWN_MAX: Final = 500
 
@@ -171,7 +170,7 @@ def publish_prices(form: Submission) -> Done:
 
 def _publish_prices(form: Submission, change: bytes | MenuEdit) -> Done:
     notes, renames = Notes(), {} if isinstance(change, bytes) else change.renames
-    edit_warnings = [_PRODUCT_RENAMED] if renames else []
+    edit_warnings: list[str] = []
     source = change if isinstance(change, bytes) else partial(change.apply, warn=edit_warnings.append)
 
     def review(preview: PricePreview, config: VenueConfig) -> None:

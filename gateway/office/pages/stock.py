@@ -1,22 +1,21 @@
 """Deliveries and stock counts."""
 
-from functools import partial
 from typing import Final
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
-from gateway.office.list_preview import Notes, confirm_list, sales_counter
-from gateway.office.sales_reader import count_sales
-from gateway.office.text.lists import COUNT_MATCHES, count_rows, describe_delivery, movement_rows
-from gateway.office.unheard import read_unheard_names
+from gateway.office.list_preview import Notes, confirm_list
+from gateway.office.sales_reader import survey_stock
+from gateway.office.text.lists import count_rows, describe_delivery, movement_rows
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import SELLING
 from mesh.dashboard.text import natural_order
 from mesh.errors import LocalError
 from mesh.limits import STOCK_CSV_BYTES_MAX
-from mesh.office.list_import import DeliveryPreview, import_count, import_delivery
-from mesh.office.lists import plan_delivery
+from mesh.office.list_import import CountPreview, DeliveryPreview, import_count, import_delivery
 from mesh.office.spreadsheets.grid import Grid, quoted
 from mesh.office.spreadsheets.stock import COLUMNS
+from mesh.office.stock import plan_delivery
+from mesh.payments.views.lists.stock import stocked_products
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _REPEATED: Final = "The same delivery was recorded before. Go on only if these goods have arrived again."
@@ -41,13 +40,14 @@ def _quantities_form(visit: Visit, *, is_count: bool) -> Page:
         views, bars = replica.holdings.views, replica.holdings.views.venue.bars()
         registers = [bars.group_of(device.name) or device.name for device in devices if device.roles & SELLING]
         places = views.stock.bar_names([*registers, *(bar.name for bar in bars)])
+        products = list(stocked_products(views.stock, views.catalogue))
     names = sorted(places.values(), key=natural_order)
     return Page(
         "quantities.html",
         is_count=is_count,
         bars=({"": "Choose a bar"} if len(names) > 1 else {}) | {name: name for name in names},
         bar=places.get(folded_name(visit.query.get("bar", "")), ""),
-        products=list(dict.fromkeys(product.name for product in replica.prices.products)) if replica.prices else [],
+        products=products,
     )
 
 
@@ -78,26 +78,15 @@ def _deliver(form: Submission, data: bytes | Grid, *, again: bool) -> Done:
 @routes.action("/lists/count", "Checking the count")
 def enter_count(form: Submission) -> Done:
     notes, counts = Notes(), _typed_quantities(form)
-    if "unheard" not in form.data.kept:  # As of the first preview, like the sales.
-        form.data.kept["unheard"] = read_unheard_names(form.venue)
+    if "survey" not in form.data.kept:  # The count holds as of its first preview, however late it is confirmed.
+        form.data.kept["survey"] = survey_stock(form.venue)
 
-    def review(preview: DeliveryPreview) -> None:
-        title = "Record the count anyway" if preview.uncertain_bars else "Record the count"
-        confirm_list(form, title, describe_delivery(preview), notes, preview.warnings, table=count_rows(preview))
+    def review(preview: CountPreview) -> None:
+        table = count_rows(preview)
+        confirm_list(form, "Record the count", describe_delivery(preview), notes, preview.warnings, table=table)
 
-    recorded = import_count(
-        form.venue,
-        counts,
-        notes.add,
-        review,
-        count_sales=sales_counter(form),
-        unheard=form.data.kept["unheard"],
-        recount_sales=partial(count_sales, form.venue),
-    )
-    if not recorded.counted:
-        # After a preview, the count matches because the sales that it warned of have arrived.
-        return Done(COUNT_MATCHES, *(() if form.confirmed else recorded.warnings), to="/lists")
-    return Done(f"Recorded a count of {describe_delivery(recorded)}", *notes, to="/lists")
+    recorded = import_count(form.venue, counts, notes.add, review, form.data.kept["survey"])
+    return Done(f"Recorded a count of {describe_delivery(recorded)}", to="/lists")
 
 
 def _typed_quantities(form: Submission) -> Grid:

@@ -6,7 +6,7 @@ from typing import Final
 from gateway.office.text.office_warnings import chip_amount_lines
 from mesh.core.device_name import folded_name
 from mesh.core.text import format_count
-from mesh.office.list_import import DeliveryPreview, PricePreview, StaffPreview
+from mesh.office.list_import import CountPreview, DeliveryPreview, PricePreview, StaffPreview
 from mesh.office.state import OfficeState
 from mesh.payments.entries.catalogue import Catalogue, Product
 from mesh.payments.entries.staff import Cashier, StaffList
@@ -16,9 +16,8 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.lists.catalogue import product_name
 from mesh.payments.views.lists.price_review import RowChange, product_details
-from mesh.payments.views.lists.stock import StockLevel
+from mesh.payments.views.lists.stock import StockLevel, Supply
 
-COUNT_MATCHES: Final = "The count matches the expected stock, so nothing was recorded."
 _SUPERVISOR: Final = "Supervisor"
 _CHOSEN: Final = "Chosen"
 
@@ -87,43 +86,40 @@ def staff_warnings(preview: StaffPreview) -> Iterator[str]:
 
 
 def describe_delivery(delivery: DeliveryPreview) -> str:
-    return f"{format_count(len(delivery.counted or delivery.quantities), 'line')} for {', '.join(delivery.bars)}."
+    return f"{format_count(len(delivery.quantities), 'line')} for {', '.join(delivery.bars)}."
 
 
 def movement_rows(office: OfficeState, quantities: Mapping[tuple[str, int], int]) -> Sequence[Sequence[str]]:
     """Return the table of a delivery, starting with its headings."""
-    delivered, rows = office.views.stock.delivered(), [("Bar", "Product", "Before", "Change", "Total delivered")]
+    supplies, rows = office.views.stock.supplies(), [("Bar", "Product", "Before", "Change", "Total delivered")]
     for (bar, product), quantity in quantities.items():
-        before, name = delivered.get((folded_name(bar), product), 0), product_name(office.views.catalogue, product)
-        rows.append((bar, name, str(before), f"{quantity:+}", str(before + quantity)))
+        supply, name = (
+            supplies.get((folded_name(bar), product), Supply()),
+            product_name(office.views.catalogue, product),
+        )
+        before, note = max(0, supply.quantity), " from the last count" if supply.count else ""
+        rows.append((bar, name, f"{before}{note}", f"{quantity:+}", f"{before + quantity}{note}"))
     return rows
 
 
-def count_rows(count: DeliveryPreview) -> Sequence[Sequence[str]]:
+def count_rows(count: CountPreview) -> Sequence[Sequence[str]]:
     """Return the table of a stock count, starting with its headings."""
     rows = [("Bar", "Product", "Expected", "Counted", "Difference")]
-    for (bar, product), counted in (count.counted or {}).items():
-        name, change = product_name(count.office.views.catalogue, product), count.quantities.get((bar, product), 0)
-        if bar in count.uncertain_bars:
+    for (bar, product), counted in count.quantities.items():
+        name, expected = product_name(count.office.views.catalogue, product), count.expected[bar, product]
+        if expected is None:
             rows.append((bar, name, "Unknown", str(counted), "Unknown"))
         else:
-            rows.append((bar, name, str(counted - change), str(counted), f"{change:+}" if change else "0"))
+            rows.append(
+                (bar, name, str(expected), str(counted), f"{counted - expected:+}" if counted != expected else "0")
+            )
     return rows
 
 
-def stock_rows(views: DeviceViews, sold: Mapping[StockKey, int]) -> list[tuple[str, str, StockLevel]]:
-    """Return each bar and delivered product with its level, lowest first."""
-    bars, delivered = views.stock.bar_names(device.name for device in views.devices.all()), views.stock.delivered()
-    names = {product: product_name(views.catalogue, product) for product in {product for _, product in delivered}}
-    rows = [(bars[key[0]], names[key[1]], StockLevel(count, sold.get(key, 0))) for key, count in delivered.items()]
+def stock_rows(views: DeviceViews, levels: Mapping[StockKey, StockLevel]) -> list[tuple[str, str, StockLevel]]:
+    """Return each bar and product with its level, lowest first."""
+    registers = (device.name for device in views.devices.all())
+    bars = views.stock.bar_names([*registers, *(bar.name for bar in views.venue.bars())])
+    names = {product: product_name(views.catalogue, product) for product in {product for _, product in levels}}
+    rows = [(bars[bar], names[product], level) for (bar, product), level in levels.items()]
     return sorted(rows, key=lambda row: row[2].left - row[2].oversold)
-
-
-def delivered_rows(office: OfficeState) -> list[tuple[str, str, str]]:
-    """Return each bar, product and total quantity delivered."""
-    bars = office.views.stock.bar_names(office.enrolled_bars)
-    delivered = {
-        (bars[bar], product_name(office.views.catalogue, product)): quantity
-        for (bar, product), quantity in office.views.stock.delivered().items()
-    }
-    return [(bar, product, str(quantity)) for (bar, product), quantity in sorted(delivered.items())]

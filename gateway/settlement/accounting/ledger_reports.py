@@ -32,13 +32,13 @@ from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formats.tap_labels import ALLOWANCE
+from mesh.payments.views.lists.catalogue import current_product_names
 from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.monitoring.open_bars import OpenBar
 from mesh.payments.views.night.missing_money import sum_missing_sales, sum_unposted_changes, unposted_changes
 from mesh.payments.views.night.provisional import Finality, find_finality
 from mesh.payments.views.night.scope import WHOLE_EVENT, Scope
 from mesh.payments.views.night.shifts import RegisterShift
-from mesh.payments.views.register.sales import product_names
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.allowance import is_interrupted_allowance
@@ -205,7 +205,7 @@ class LedgerReports:
 
     def takings(self, hour_of: Callable[[int], int] = lambda time_ms: 0, scope: Scope = WHOLE_EVENT) -> TakingsReport:
         """Read every sale, and group the postings. `hour_of` rounds Unix milliseconds down to the hour."""
-        name_of, bars = product_names(self._logs.catalogue.known()), self._logs.document.bars()
+        name_of, bars = current_product_names(self._logs.catalogue.known()), self._logs.document.bars()
         report = compute_takings(self.shifts(scope), hour_of, name_of, bars)
         self.add_adjustments(report, scope)
         return report

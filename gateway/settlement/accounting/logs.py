@@ -34,7 +34,7 @@ from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.uncorroborated import corroborated_history
 from mesh.replication.trust import TrustView
 
-MANAGER_KINDS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK})
+MANAGER_KINDS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK, Kind.STOCK_COUNT})
 """The entry kinds that managers publish. They are rare, so the ledger rereads them at every start."""
 
 
@@ -169,15 +169,21 @@ class LedgerLogs:
             case Kind.CATALOGUE:
                 self.catalogue.fold(*entry)
             case Kind.STOCK:
-                self.stock.fold(*entry)
+                time_ms = self._entry(log.number, seq, entry_id).time_ms
+                self.stock.fold_delivery(log.log_id, seq, entry_id, log.certificate, time_ms, body)
+            case Kind.STOCK_COUNT:
+                self.stock.counts.fold(*entry)
             case _:
                 pass
 
     def body(self, log: int, seq: int, entry_id: bytes) -> bytes:
         """Return the body of a stored entry. `entry_id` may be a prefix."""
+        return self._entry(log, seq, entry_id).body
+
+    def _entry(self, log: int, seq: int, entry_id: bytes) -> Entry:
         for stored_id, data in self._rows.entries(log, seq, seq):
             if stored_id.startswith(entry_id):
-                return decode_entry(data).body
+                return decode_entry(data)
         raise _missing_entry_error(entry_id)
 
     def tap(self, tx: Transaction) -> TapBody:

@@ -1,14 +1,14 @@
-"""Stock at each bar: deliveries, less sales and online shop orders.
+"""Stock at each bar: counts and deliveries, less sales and online shop orders.
 
-Deliveries come from managers' entries. Sales are stored as stock movements in the transaction that ingests them. A
+The first two come from managers' entries. Sales are stored as stock movements in the transaction that ingests them. A
 signed sale reduces stock even if its log is untrusted, because the goods were handed out. Shop orders have no entries,
 so rebuilds and backups preserve their rows.
 
 `mesh.payments.views.lists.stock` determines which sales are oversold, independently of arrival order.
 """
 
-from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import IntEnum
@@ -18,7 +18,7 @@ from gateway.settlement.accounting.log_contents import classify_entries
 from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.rows import LedgerRows, OrderRow
 from mesh.core.device_name import folded_name
-from mesh.core.entry import decode_entry
+from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import SHOP_ORDERS_MAX
@@ -26,6 +26,7 @@ from mesh.payments.entries.sale import decode_sale
 from mesh.payments.entries.stock import StockKey
 from mesh.payments.views.lists.catalogue import product_name
 from mesh.payments.views.lists.stock import StockLevel, StockMovement, StockPlaces, kept_by_receipt, shortfalls
+from mesh.payments.views.lists.stock_counts import HeldLog, SalesSinceCounts
 
 
 class InvalidShopOrder(PeerError):
@@ -61,6 +62,7 @@ class ProductStock:
     bar: str
     product: str
     delivered: int
+    """With the differences that counts found."""
     line: tuple[tuple[int | str, int], ...]
     """Withdrawals in priority order: (receipt number, quantity net of returns), then (shop order id, quantity)."""
     registers: tuple[str, ...] = ()
@@ -111,12 +113,17 @@ def read_movements(rows: LedgerRows, logs: LedgerLogs) -> dict[StockKey, list[St
     return movements
 
 
+def _delivered(places: StockPlaces, key: StockKey, sold: Sequence[_Receipt], sold_since: Counter[StockKey]) -> int:
+    return places.level(key, sum(kept for _, _, kept in sold), sold_since[key]).delivered
+
+
 class LedgerStock:
     """The stock levels and shop orders of one ledger."""
 
     def __init__(self, rows: LedgerRows, logs: LedgerLogs) -> None:
         self._rows = rows
         self._logs = logs
+        self._since_counts = SalesSinceCounts(logs.root)
         self._orders: dict[str, OrderRow] = {}
         self._active_orders: defaultdict[StockKey, dict[str, OrderRow]] = defaultdict(dict)
         """Orders that reserve stock, by (bar, product), in arrival order."""
@@ -140,7 +147,8 @@ class LedgerStock:
         if key not in places.delivered:
             raise InvalidShopOrder(f"no delivery of {request.product} to {request.bar!r} is recorded")
         sold = self._receipts(places, places.sources(key), self._rows.taken)[key]
-        level = StockLevel(places.delivered[key], sum(count for _, count in self._withdrawals(key, sold)))
+        delivered = _delivered(places, key, sold, self._sold_since_counts(places, [key]))
+        level = StockLevel(delivered, sum(count for _, count in self._withdrawals(places, key, sold)))
         left = 0 if self._is_sold_out(request) else level.left
         state = ShopOrderState.TAKEN if left >= request.quantity else ShopOrderState.REFUSED
         remaining = left - request.quantity if state is ShopOrderState.TAKEN else left
@@ -201,15 +209,16 @@ class LedgerStock:
         names = self._logs.stock.bar_names([*devices, *(bar.name for bar in places.bars)])
         sources = dict.fromkeys(source for key in places.delivered for source in places.sources(key))
         sold = self._receipts(places, self._rows.prefetch_taken(sources), taken)
+        sold_since = self._sold_since_counts(places, places.delivered)
         stocks = [
             ProductStock(
                 names[key[0]],
                 product_name(self._logs.catalogue, key[1]),
-                delivered,
-                tuple(self._withdrawals(key, sold[key])),
+                _delivered(places, key, sold[key], sold_since),
+                tuple(self._withdrawals(places, key, sold[key])),
                 tuple(names[name] for name, _, _ in sold[key]) if any(one[0] != key[0] for one in sold[key]) else (),
             )
-            for key, delivered in places.delivered.items()
+            for key in places.delivered
         ]
         return sorted(stocks, key=lambda stock: (stock.bar, stock.product))
 
@@ -228,16 +237,32 @@ class LedgerStock:
     def _places(self) -> StockPlaces:
         return StockPlaces(self._logs.stock, self._logs.document.bars(), self._logs.catalogue)
 
+    def _sold_since_counts(self, places: StockPlaces, keys: Iterable[StockKey]) -> Counter[StockKey]:
+        def read(log: HeldLog, first_seq: int) -> Iterable[Entry]:
+            rows = self._rows.entries(self._logs.by_id[log.log_id].number, first_seq)
+            return (decode_entry(data) for _, data in rows)
+
+        counted = [key for key in keys if key in places.counts]
+        logs = (log for log in self._logs.by_id.values() if counted and log.lane is Lane.MONEY)
+        held = (
+            HeldLog(log.log_id, log.genesis, max(head.position.seq for head in log.heads), log.is_forked)
+            for log in logs
+        )
+        return self._since_counts.sold(places, counted, held, read)
+
     def _receipts(
         self, places: StockPlaces, sources: Iterable[StockKey], taken: MovementLookup
     ) -> defaultdict[StockKey, list[_Receipt]]:
-        """Group the sales of these registers and products by the stock that they reduce. A refund follows its sale."""
+        """Group the sales of these registers and products by the stock that they reduce."""
         sold, bars_of_sales = defaultdict[StockKey, list[_Receipt]](list), cache(self._bars_of_sales)
         for register, product in sources:
             by_bar, now = defaultdict[str, list[StockMovement]](list), places.bars.group_of(register)
             earlier = bars_of_sales(register) if places.bars.history(register) else {}
             for movement in taken(register, product):
-                by_bar[earlier.get(movement.about or movement.nonce, now)].append(movement)
+                bar = earlier.get(movement.nonce, now)
+                # After a move, refunded goods come back to the new bar, as a receipt of their own.
+                is_with_sale = earlier.get(movement.about, now) == bar
+                by_bar[bar].append(movement if is_with_sale else movement._replace(about=b""))
             for bar, movements in by_bar.items():
                 sold[places.key(register, bar, product)] += ((register, *one) for one in kept_by_receipt(movements))
         return sold
@@ -254,7 +279,8 @@ class LedgerStock:
                         found[decode_sale(entry.body).nonce] = bar
         return found
 
-    def _withdrawals(self, key: StockKey, sold: Iterable[_Receipt]) -> list[tuple[int | str, int]]:
+    def _withdrawals(self, places: StockPlaces, key: StockKey, sold: Iterable[_Receipt]) -> list[tuple[int | str, int]]:
         """Return each register's sales by receipt number, then the shop's orders in arrival order."""
-        orders = self._active_orders.get(key, {}).values()
+        covered = (own for own in places.sources(key) if places.taken_over.get(own) == key[0])
+        orders = sorted(order for one in (key, *covered) for order in self._active_orders.get(one, {}).values())
         return [*((receipt, kept) for _, receipt, kept in sold), *((order.id, order.quantity) for order in orders)]

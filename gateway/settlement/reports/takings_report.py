@@ -22,6 +22,7 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formatting.sales_table import format_sales
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.lists.catalogue import current_product_names
 from mesh.payments.views.lists.staff import cashier_label
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.missing_money import unposted_changes
@@ -30,7 +31,7 @@ from mesh.payments.views.night.scope import Scope
 from mesh.payments.views.night.shifts import stored_shifts
 from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from mesh.payments.views.register.day import AdjustmentGroup, CashierTotal
-from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount, product_names
+from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
 from mesh.payments.views.register.z_report import CREDIT_LABELS
 from mesh.payments.views.reports.labels import CREDITS_TITLE, SALES_TITLE, product_title, rate_title, register_labels
 from mesh.payments.views.sales.takings import Takings, sum_takings
@@ -395,7 +396,7 @@ def _format_all(amounts: Iterable[int], currency: Currency) -> list[str]:
 
 
 def stored_takings(holdings: Holdings, scope: Scope) -> TakingsReport:
-    views, name_of = holdings.views, product_names(holdings.views.catalogue.known())
+    views, name_of = holdings.views, current_product_names(holdings.views.catalogue.known())
     report = compute_takings(stored_shifts(holdings, scope), start_of_hour, name_of, views.venue.bars())
     adjustments = (signed.body for signed in views.cards.adjustments(*EXCEPT_EXPIRY))
     report.add_adjustments(place_adjustments(adjustments, views), scope.night)

@@ -8,6 +8,7 @@
 with equal contents are one delivery, whoever recorded them; `again` distinguishes a repeated delivery.
 """
 
+import hashlib
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -22,6 +23,7 @@ from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefini
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 STOCK_VERSION = 1
+_DIGEST_BYTES: Final = 8
 type StockKey = tuple[str, int]
 """A bar's case-folded name and a product number."""
 
@@ -44,6 +46,11 @@ class Delivery:
         for (bar, product), quantity in self.numbers.items():
             quantities[folded_name(bar), product] += quantity
         return dict(quantities)
+
+    @property
+    def digest(self) -> bytes:
+        """Identifies the delivery, however its bars are spelled."""
+        return hashlib.sha256(Delivery(self.places, self.again).encode()).digest()[:_DIGEST_BYTES]
 
     def encode(self) -> bytes:
         rows: list[Value] = [[*key, quantity] for key, quantity in sorted(self.numbers.items())]

@@ -60,7 +60,7 @@ _RECOVERY_QUOTA_SHARE_MAX: Final = 0.5
 _CHECK_REQUESTS_MAX: Final = 64
 _OFFICE_EDITS: Final = frozenset(
     {Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK, Kind.BANK_PAYOUT, Kind.WRISTBAND_BLOCK}
-).union(MANAGER_CLAIM_KINDS)
+).union(MANAGER_CLAIM_KINDS, {Kind.STOCK_COUNT})
 
 
 class QuotaExhausted(LocalError):

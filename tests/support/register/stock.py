@@ -3,11 +3,17 @@
 from collections.abc import Mapping, Sequence
 
 from gateway.settlement_api import OfferedBatch
+from mesh.core.chain import parse_genesis
+from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
-from mesh.payments.entries.stock import Delivery
+from mesh.payments.entries.stock import Delivery, StockKey
+from mesh.payments.views.config.bars import NO_BARS
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.lists.stock import StockPlaces
+from mesh.payments.views.lists.stock_counts import HeldLog, SalesSinceCounts
 from tests.support.factory import LogWriter, Venue
 
 PRODUCTS = (Product(1, "Beer", "", 650, None), Product(2, "Fries", "", 400, None))
@@ -53,6 +59,16 @@ class Office:
 
     def deliver(self, numbers: Mapping[tuple[str, int], int], again: int = 0) -> None:
         self.log.append(Kind.STOCK, Delivery(numbers, again).encode())
+
+
+def sold_at_register(venue: Venue, logs: Sequence[LogWriter], key: StockKey) -> int:
+    """Return what has left a stock that was never counted, as a register works it out."""
+    views, entries = DeviceViews(venue.root), {log.log_id: log.entries for log in logs}
+    held = [HeldLog(log.log_id, parse_genesis(log.entries[0], venue.root), log.head_seq) for log in logs]
+    places = StockPlaces(views.stock, NO_BARS, views.catalogue)
+    return SalesSinceCounts(venue.root).sold(
+        places, [key], held, lambda log, first_seq: map(decode_entry, entries[log.log_id][first_seq:])
+    )[key]
 
 
 def offered(logs: Sequence[LogWriter], entries_max: int = 512) -> list[OfferedBatch]:

@@ -1,7 +1,7 @@
 """Stock levels at each bar, and overselling.
 
-The remaining stock is deliveries minus net sales, both sums over sets, so the order of arrival does not matter. Stock
-is allocated in this order, and any demand beyond the delivered quantity is oversold:
+The remaining stock is the last count, plus the deliveries and less the net sales since (:mod:`.stock_counts`), so the
+order of arrival does not matter. Stock is allocated in this order, and any demand beyond it is oversold:
 
 1. the bar's receipts, by number, because those goods were actually handed over;
 2. the online shop's orders, as they were accepted, because those have not been collected yet.
@@ -11,15 +11,18 @@ items leave the stock when they are handed out, and join that of the bar to whic
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name
+from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.sale import SaleBody
 from mesh.payments.entries.stock import Delivery, StockKey, decode_delivery
+from mesh.payments.entries.stock_count import StockCount, decode_count
 from mesh.payments.views.config.bars import Bars
-from mesh.payments.views.lists.catalogue import CatalogueView
+from mesh.payments.views.lists.catalogue import CatalogueView, product_name
 from mesh.payments.views.lists.published import ManagerRecords
 from mesh.replication.trust import TrustView
 
@@ -27,35 +30,102 @@ type SalesCounter = Callable[[Callable[[str, str, int], StockKey]], Mapping[Stoc
 """Returns the net quantities sold, grouped by a function like :meth:`StockPlaces.key`."""
 
 
-class StockView(ManagerRecords[Hashable, Delivery]):
-    """The deliveries recorded in STOCK entries."""
+@dataclass(frozen=True, slots=True)
+class Supply:
+    """What a stock's last count found, if it has one, plus the deliveries since."""
+
+    quantity: int = 0
+    count: StockCount | None = None
+    bar: str = ""
+    """The case-folded name of the bar whose count took this register's stock over."""
+
+
+class StockView(ManagerRecords[bytes, Delivery]):
+    """The deliveries in STOCK entries, by digest, and the counts in STOCK_COUNT entries."""
 
     def __init__(self, trust: TrustView) -> None:
-        super().__init__(decode_delivery, lambda delivery: (delivery.again, frozenset(delivery.places.items())), trust)
+        super().__init__(decode_delivery, lambda delivery: delivery.digest, trust)
+        self.counts = ManagerRecords(decode_count, StockCount.encode, trust)
+        self._signed: dict[bytes, tuple[int, int]] = {}
+        """The author's serial and the time of each STOCK entry, by its id."""
+
+    def fold_delivery(
+        self, log_id: bytes, seq: int, entry_id: bytes, author: DeviceCertificate, time_ms: int, body: bytes
+    ) -> None:
+        self._signed[entry_id] = author.serial, time_ms
+        self.fold(log_id, seq, entry_id, author.roles, body)
 
     def deliveries(self) -> list[Delivery]:
         """Return the distinct deliveries that are not cut off by a revocation."""
         return self.trusted()
 
+    def supplies(self) -> dict[StockKey, Supply]:
+        """Return each stock that has a delivery or a count, sorted by bar and product."""
+        supplies: dict[StockKey, Supply] = {}
+        for count in sorted(self.counts.trusted(), key=lambda count: (count.time_ms, count.encode())):
+            found = {(folded_name(bar), product): quantity for (bar, product), quantity in count.numbers.items()}
+            for register, bar in count.members.items():
+                covered = Supply(0, count, folded_name(bar))
+                supplies |= {(folded_name(register), product): covered for at, product in found if at == covered.bar}
+            supplies |= {key: Supply(quantity, count) for key, quantity in found.items()}
+        for digest, (delivery, entries) in self._records.items():
+            signed = [self._signed[entry[2]] for entry in entries if not self._trust.is_cut_off(*entry)]
+            for key, quantity in delivery.places.items() if signed else ():
+                supply = supplies.get(key, Supply())
+                if supply.count is None or not _is_counted(digest, signed, supply.count):
+                    supplies[key] = replace(supply, quantity=supply.quantity + quantity)
+        return dict(sorted(supplies.items()))
+
     def delivered(self) -> dict[StockKey, int]:
-        """Return the net quantities delivered, sorted by bar and product. Negative totals become 0."""
-        totals = Counter[StockKey]()
-        for delivery in self.deliveries():
-            totals.update(delivery.places)
-        return {key: max(0, quantity) for key, quantity in sorted(totals.items())}
+        """Return the quantities of :meth:`supplies`, without the stocks that a bar took over."""
+        return _quantities(self.supplies())
 
     def bar_names(self, devices: Iterable[str]) -> dict[str, str]:
         """Map case-folded bar names to display names, preferring the spelling in `devices` to that in deliveries."""
-        spellings = {bar for delivery, _ in self._records.values() for bar, _ in delivery.numbers}
+        records: list[StockCount | Delivery] = [
+            *self.counts.trusted(),
+            *(delivery for delivery, _ in self._records.values()),
+        ]
+        spellings = {bar for record in records for bar, _ in record.numbers}
         return {folded_name(bar): bar for bar in (*sorted(spellings, reverse=True), *devices)}
 
 
-class StockPlaces:
-    """Finds the stock that a sale reduces: the register's own if it was delivered that product, or else its bar's."""
+def _is_counted(digest: bytes, signed: Iterable[tuple[int, int]], count: StockCount) -> bool:
+    """Return True if the counting office knew of a delivery, or another office had recorded it by then."""
+    return digest in count.deliveries or any(
+        time_ms < (count.marks[serial].now_ms if serial in count.marks else count.time_ms) for serial, time_ms in signed
+    )
 
-    def __init__(self, stock: StockView, bars: Bars, lists: CatalogueView, expected: Iterable[StockKey] = ()) -> None:
-        """`expected` are about to get stock, which changes where their registers' sales count."""
-        self.delivered, self.bars = stock.delivered() | dict.fromkeys(expected, 1), bars
+
+def _quantities(supplies: Mapping[StockKey, Supply]) -> dict[StockKey, int]:
+    """Deliveries alone add up to at least 0. After a count, returned cups can make up for a negative quantity."""
+    return {
+        key: supply.quantity if supply.count else max(0, supply.quantity)
+        for key, supply in supplies.items()
+        if not supply.bar or supply.quantity > 0
+    }
+
+
+def stocked_products(stock: StockView, lists: CatalogueView) -> dict[str, int]:
+    """Map names to numbers: of each product's first row on the price list, and then of removed products with stock."""
+    rows = [(one.name, one.number) for one in (lists.current() or Catalogue(())).products]
+    removed = {product for _, product in stock.delivered()}.difference(number for _, number in rows)
+    products: dict[str, tuple[str, int]] = {}
+    for name, number in (*rows, *((product_name(lists, number), number) for number in sorted(removed))):
+        products.setdefault(name.casefold(), (name, number))
+    return dict(products.values())
+
+
+class StockPlaces:
+    """Finds the stock that a sale reduces: the register's own if it has any of that product, or else its bar's."""
+
+    def __init__(self, stock: StockView, bars: Bars, lists: CatalogueView) -> None:
+        supplies = stock.supplies()
+        self.delivered, self.bars = _quantities(supplies), bars
+        self.counts = {key: count for key in self.delivered if (count := supplies[key].count)}
+        """The last count of each stock that has one."""
+        self.taken_over = {key: supply.bar for key, supply in supplies.items() if key not in self.delivered}
+        """The bar whose count has absorbed a register's stock."""
         self.first_rows: dict[int, int] = {}
         """For each further row of a product, the number of its first row, under which its stock is recorded."""
         for catalogue in lists.known() if self.delivered else ():
@@ -70,9 +140,14 @@ class StockPlaces:
     def key(self, register: str, bar: str, product: int) -> StockKey:
         """`bar` is the result of :meth:`Bars.stated` for the sale."""
         own = folded_name(register), self.first_rows.get(product, product)
-        return (
-            own if not bar or (self.delivered.get(own) and not self.bars.get(register)) else (folded_name(bar), own[1])
-        )
+        if not bar and self.taken_over.get(own) == folded_name(self.bars.group_of(register)):
+            bar = self.taken_over[own]  # A register that is offline has not followed its move yet.
+        has_own = (own in self.counts or self.delivered.get(own)) and not self.bars.get(register)
+        return own if not bar or has_own else (folded_name(bar), own[1])
+
+    def level(self, key: StockKey, sold: int, sold_since: int) -> StockLevel:
+        """Combine a stock with all its sales and those since its count. `delivered` absorbs what the count found."""
+        return StockLevel(self.delivered[key] + (sold - sold_since if key in self.counts else 0), sold)
 
     def rows_of(self, product: int) -> list[int]:
         return [product, *(number for number, first in self.first_rows.items() if first == product)]
@@ -83,17 +158,15 @@ class StockPlaces:
             (name, number) for name in sorted({key[0], *self._registers[key[0]]}) for number in self.rows_of(key[1])
         ]
 
-    def delivered_only_to(self, register: str, sold_at: Iterable[str] = ()) -> dict[StockKey, int]:
-        """Return, under a register's name, the stock that only its sales reduce. It cannot count any other."""
+    def reduced_only_by(self, register: str, sold_at: Iterable[str] = ()) -> list[StockKey]:
+        """Return the stocks that only this register's sales reduce. It cannot count any other."""
         name, bar = folded_name(register), self.bars.group_of(register)
         is_sole = self._registers[folded_name(bar)] <= {name} and set(sold_at) <= {bar}
-        return {
-            (name, product): quantity
-            for (place, product), quantity in self.delivered.items()
-            if place in {name, folded_name(bar)}
-            and self.key(register, bar, product) == (place, product)
-            and (is_sole or place != folded_name(bar))
-        }
+        return [
+            (place, product)
+            for place, product in self.delivered
+            if self.key(register, bar, product) == (place, product) and (is_sole or place != folded_name(bar))
+        ]
 
 
 class StockMovement(NamedTuple):
@@ -164,21 +237,3 @@ class StockLevel:
     @property
     def oversold(self) -> int:
         return max(0, self.taken - self.delivered)
-
-
-def stock_levels_at(
-    bar: str, delivered: Mapping[StockKey, int], sales: Iterable[SaleBody], first_rows: Mapping[int, int] | None = None
-) -> dict[int, StockLevel]:
-    """Return a bar's stock levels by product number, from :meth:`StockView.delivered` and its registers' sales.
-
-    Products that were never delivered to the bar are omitted. `first_rows` is that of :class:`StockPlaces`.
-    """
-    taken = defaultdict[int, set[StockMovement]](set)
-    for sale in sales:
-        for movement in stock_movements(bar, sale):
-            taken[(first_rows or {}).get(movement.product, movement.product)].add(movement)
-    return {
-        product: StockLevel(quantity, sum(kept for _, kept in kept_by_receipt(taken[product])))
-        for (stocked_bar, product), quantity in delivered.items()
-        if stocked_bar == folded_name(bar)
-    }

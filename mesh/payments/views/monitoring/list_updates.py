@@ -14,6 +14,7 @@ _TYPES: Final[dict[int, UpdateType]] = {
     Kind.CATALOGUE: UpdateType.PRICES,
     Kind.STAFF: UpdateType.STAFF,
     Kind.STOCK: UpdateType.STOCK,
+    Kind.STOCK_COUNT: UpdateType.STOCK,
     Kind.VENUE_CHANGE: UpdateType.SETTINGS,
 }
 
@@ -43,7 +44,7 @@ class ListUpdatesView:
     def current(self) -> Iterator[UrgentUpdate]:
         # Revoking a manager can bring back an earlier version, for which the earlier confirmations must not count.
         revocations = sorted(one.body for serial in self._managers for one in self._trust.revocations.holding(serial))
-        for type_ in _TYPES.values():
+        for type_ in dict.fromkeys(_TYPES.values()):
             if entries := sorted(one for one in self._entries.get(type_, ()) if not self._trust.is_cut_off(*one)):
                 key = update_key(type_, b"".join([*(entry_id for _, _, entry_id in entries), *revocations]))
                 yield UrgentUpdate(int.from_bytes(key), type_, tuple(entry[:2] for entry in entries))

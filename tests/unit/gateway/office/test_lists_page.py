@@ -59,7 +59,7 @@ def test_price_list_is_built_without_a_file(venue):
         table = MenuTable(browser).add(name, "6,5", vat="19", deposit="2", **{"new price": "5"})
         assert f"{name} 6.50 19" in table.publish(hours="5-7pm").text
         renamed = MenuTable(browser).set("Deposit", product="Cup").preview()
-        assert "stay under the old name" in renamed.text
+        assert "Deposit is now called Cup, and stays returnable" in renamed.text
         beer, cup = MenuTable(browser, browser.confirm(renamed)).rows
         assert (beer["deposit"], beer["17:00-19:00"], cup["price"]) == ("Cup", "EUR 5.00", "2.00")
         assert "unchanged: 2 products" in upload_download(browser, "prices").text

@@ -13,6 +13,7 @@ from mesh.office.state import load_office
 from mesh.office.venue import create_venue
 from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.shell.identity.authority import open_authority
+from mesh.shell.system.runtime import unix_ms
 from tests.support.devices.replicas import OFFLINE, store_logs
 from tests.support.guest_page import OfficeVenue
 from tests.support.menu import MENU, TICKED, MenuTable
@@ -132,7 +133,7 @@ def test_changes_from_elsewhere_survive_even_after_going_back(browser, venue):
 
 def test_renamed_deposits_stay_deposits(browser, venue):
     preview = MenuTable(browser).remove("Wine").set("Mug", product="Jug").set("Cup", product="Glass").preview()
-    assert "Mug is removed, registers accept its returns only as Jug" in preview.text
+    assert "Mug is now called Jug, and stays returnable" in preview.text and "WARNING" not in preview.text
     browser.confirm(preview)
     glass, jug = published(venue).deposits
     assert (glass.name, jug.name, published(venue).products[0].deposit) == ("Glass", "Jug", glass.number)
@@ -185,19 +186,21 @@ def test_duplicate_name_marks_both_rows(browser):
 def test_deposit_warning_follows_the_row_and_not_its_price(browser):
     MenuTable(browser).set("Cup", price="3").publish()
     both = MenuTable(browser).set("Mug", product="Jug").set("Cup", product="Glass").preview().text
-    assert "Mug is removed, registers accept its returns only as Jug" in both
-    assert "Cup is removed, registers accept its returns only as Glass" in both
+    assert "Mug is now called Jug" in both
+    assert "Cup is now called Glass" in both
     handed_on = MenuTable(browser).set("Mug", product="Jug", price="5").set("Cup", product="Mug").preview().text
     assert "Jug will refund EUR 5.00, even if the guest paid EUR 3.00" in handed_on
-    assert "Cup is removed, registers accept its returns only as Mug" in handed_on
-    uploaded = browser.submit(browser.get("/lists"), "/lists/prices", list=PRICES.replace("Mug", "Jug").encode())
+    assert "Cup is now called Mug" in handed_on
+    uploaded = browser.submit(
+        browser.get("/lists"), "/lists/prices", list=PRICES.replace("Mug;3", "Mug;4").replace("Mug", "Jug").encode()
+    )
     assert "Mug is removed, no register accepts its returns, unless a new deposit stands in for it" in uploaded.text
 
 
 def test_renamed_deposit_is_previewed_as_a_payout(browser):
     preview = MenuTable(browser).set("Wine", deposit="").set("Mug", product="Souvenir mug", price="8").preview()
-    assert "Souvenir mug becomes a deposit: it is not on sale, and each return pays out EUR 8.00" in preview.text
-    assert "Souvenir mug New EUR 8.00 yes" in preview.text
+    assert "Souvenir mug, and stays returnable: it is not on sale, and each return pays out EUR 8.00" in preview.text
+    assert "Mug Souvenir mug Changed was EUR 3.00 now EUR 8.00" in preview.text
 
 
 def test_drink_that_a_file_made_a_deposit_is_restored_in_one_edit(browser, venue):
@@ -263,7 +266,7 @@ def test_removing_a_deposit_warns_of_those_that_are_out(venue, tmp_path):
         MenuTable(browser).set("Jar", product="Beaker").publish()
         MenuTable(browser).add("Mug", "12").publish()
         preview = MenuTable(browser).set("Beer", deposit="").remove("Beaker").preview()
-        assert "returns: Beaker 0. If it was renamed, add its earlier names from among these: Mug 2." in preview.text
+        assert "Up to 2 may still be out (EUR 8.00)" in preview.text
         assert "no register accepts its returns" in preview.text and "Sold out switch" not in preview.text
         browser.confirm(preview)
     assert prices(venue) == [("Beer", 650), ("Mug", 1200)]
@@ -311,38 +314,46 @@ def test_oversold_stock_needs_action_until_it_is_counted(venue, bar):
         assert "'Beer': a count cannot be negative" in refused.text
         assert "24 adds" not in enter(browser, COUNT, form, Beer="2.5").text
         preview = enter(browser, COUNT, refused, Beer="5")
-        assert "Record the count anyway?" in preview.text and "sales may be missing from Bar A." in preview.text
+        assert "sales may be missing from Bar A." in preview.text
         assert "Bar A Beer Unknown 5 Unknown Bar A Fries Unknown 0 Unknown" in preview.text
         assert "Bar A Fries 3 3 0 Bar A Beer 8 3 5" in browser.confirm(preview).text
         assert "sold more" not in browser.get("/overview").text
-        assert "count matches" in enter(browser, COUNT, Fries="0").text
 
 
-@pytest.mark.parametrize(("unheard", "stock"), [([], "8 4 4"), (["Bar A"], "9 4 5")])
-def test_sale_after_the_preview_of_a_count_is_deducted_unless_it_was_missing(venue, bar, monkeypatch, unheard, stock):
-    monkeypatch.setattr("gateway.office.pages.stock.read_unheard_names", lambda venue: unheard)
+@pytest.mark.parametrize(("minutes", "stock"), [(1, "8 4 4"), (-1, "9 4 5")])
+def test_sale_that_arrives_during_the_preview_of_a_count_is_deducted_if_it_is_later(venue, bar, minutes, stock):
     with running_office(venue) as browser:
         preview = enter(browser, COUNT, Beer="5")
-        bar.restart()
+        bar.restart(time_ms=unix_ms() + minutes * 600_000)
         bar.sell({1: 1})
         with browser.office.sync.paused():
             store_logs(venue / "manager", bar.logs[-1])
-        result = browser.confirm(preview).text
-        assert f"Bar A Beer {stock}" in result and ("1 item arrived after the preview" in result) == (not unheard)
-        assert ("count again while all are in contact" in result) == bool(unheard)
+        assert f"Bar A Beer {stock}" in browser.confirm(preview).text
 
 
-@pytest.mark.parametrize(("missing", "delivered"), [(1, 9), (2, 10)])
-def test_missing_sales_that_arrive_during_the_prompt_count_once(venue, bar, tmp_path, monkeypatch, missing, delivered):
-    def sync(*prompt):
-        bar.restart()
-        bar.sell({1: missing})
-        store_logs(venue / "manager", bar.logs[-1])
-
-    monkeypatch.setattr("mesh.commands.list_import.ImportDialogue.confirm", sync)
-    (counts := tmp_path / "counts.csv").write_text("bar;product;number\nBar A;Beer;5\n")
+def test_count_that_matches_is_not_lowered_by_a_late_sale(venue, bar, tmp_path):
+    (counts := tmp_path / "counts.csv").write_text("bar;product;number\nBar A;Beer;7\n")
     tapmesh("stock", "count", counts, "--venue", venue, *OFFLINE)
-    assert trio.run(load_office, venue).views.stock.delivered()["bar a", 1] == delivered
+    bar.restart(time_ms=bar.logs[-1].time_ms)
+    bar.sell({1: 2})
+    store_logs(venue / "manager", bar.logs[-1])
+    assert "Bar A Beer 12 5 7" in " ".join(tapmesh("stock", "show", "--venue", venue).split())
+
+
+def test_renamed_product_keeps_its_stock_and_a_removed_one_can_be_counted(venue, bar):
+    with running_office(venue) as browser:
+        MenuTable(browser).set("Beer", product="Lager").remove("Fries").publish()
+        counted = browser.confirm(enter(browser, COUNT, Lager="6", Fries="2")).text
+        assert "Bar A Fries 5 3 2 Bar A Lager 9 3 6" in counted and "Bar A Beer" not in counted
+        MenuTable(browser).set("Lager", product="Fries").publish()
+    assert [product.number for product in published(venue).products] == [2], "the name means the one that has stock"
+
+
+def test_row_that_leaves_its_namesakes_is_a_new_product(browser, venue):
+    table = MenuTable(browser)
+    table.row("Beer", "Beach")["product"] = "Beach beer"
+    table.publish()
+    assert [product.number for product in published(venue).products] == [1, 6, 3, 4, 5]
 
 
 def test_typed_delivery_may_be_repeated_after_a_warning(venue, bar):
@@ -362,5 +373,5 @@ def test_count_by_command_is_idempotent(venue, bar, tmp_path):
     preview = tapmesh(*command, "--dry-run")
     assert "Dry run" in preview and "sales may be missing from Bar A." in preview
     assert "Recorded a count of 1 line for Bar A" in tapmesh(*command)
-    assert "count matches" in tapmesh(*command)
-    assert trio.run(load_office, venue).views.stock.delivered() == {("bar a", 1): 10, ("bar a", 2): 3}
+    tapmesh(*command)
+    assert "Bar A Beer 10 3 7 Bar A Fries 3 3 0" in " ".join(tapmesh("stock", "show", "--venue", venue).split())

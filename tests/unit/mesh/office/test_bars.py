@@ -158,7 +158,7 @@ def test_the_offices_index_follows_a_move_that_arrives_after_the_sales(evening, 
     ]
     places = StockPlaces(after.views.stock, after.views.venue.bars(), after.views.catalogue)
     assert index.quantities_sold(places.key) == {("main", 1): 5, ("beach", 1): 4}
-    assert places.delivered_only_to("Two") == {}
+    assert places.reduced_only_by("Two") == []
 
 
 def test_only_the_bars_trader_counts_while_a_register_is_in_it():

@@ -20,20 +20,20 @@ from mesh.core.codec import encode
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import PeerError
-from mesh.office.lists import record_delivery, record_prices, stranded_stock_warnings
+from mesh.office.lists import record_prices
 from mesh.office.spreadsheets.prices import read_prices
 from mesh.office.spreadsheets.stock import BadStock, read_stock
 from mesh.office.state import load_office
+from mesh.office.stock import record_delivery, stranded_stock_warnings
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody
 from mesh.payments.entries.stock import Delivery, decode_delivery
 from mesh.payments.entries.table import validation_error
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.lists.stock import stock_levels_at
 from tests.support.devices.office import write_office
 from tests.support.factory import LogWriter, Venue
-from tests.support.register.stock import Office, Register, offered
+from tests.support.register.stock import Office, Register, offered, sold_at_register
 from tests.support.settlement.memory_rows import MemoryRows
 
 VENUE = Venue()
@@ -192,9 +192,9 @@ def test_deposit_items_leave_the_stock_and_come_back(ledger: SqliteLedger) -> No
         bar.sales.append(SaleBody(number, bytes([number]) * 16, order, (), about))
         bar.logs[0].append(Kind.SALE, bar.sales[-1].encode())
         ledger.accept(offered(bar.logs))
-        (shelf,), level = ledger.reports.stock(), stock_levels_at("Bar A", {("bar a", 1): 5}, bar.sales)[1]
-        assert (shelf.left, sum(shelf.lacked)) == (level.left, level.oversold), "the office and the keys agree"
-        return level.left, level.oversold
+        (shelf,), left = ledger.reports.stock(), 5 - sold_at_register(VENUE, bar.logs, ("bar a", 1))
+        assert shelf.left - sum(shelf.lacked) == left, "the ledger and the register agree"
+        return shelf.left, sum(shelf.lacked)
 
     assert sell((LineKind.CUP_OUT, 4), (LineKind.CUP_BACK, -1)) == (2, 0)
     assert sell((LineKind.CUP_OUT, 3)) == (0, 1)
@@ -203,7 +203,7 @@ def test_deposit_items_leave_the_stock_and_come_back(ledger: SqliteLedger) -> No
     assert ledger.order(ShopOrderRequest("web-1", "Bar A", "Beer", 4)).still == 1
 
 
-async def test_renamed_product_warns_and_regains_its_stock_with_its_name(tmp_path: Path) -> None:
+async def test_removed_product_warns_and_regains_its_stock_with_its_name(tmp_path: Path) -> None:
     write_office(Venue(), tmp_path)
 
     async def publish(*names: str) -> Catalogue:
@@ -213,7 +213,7 @@ async def test_renamed_product_warns_and_regains_its_stock_with_its_name(tmp_pat
     await publish("Fries", "Wine", "Beer")
     await record_delivery(tmp_path, {("Bar A", 3): 10, ("Bar B", 3): 5, ("Bar A", 1): 7}, again=False)
     (warning,) = stranded_stock_warnings(await load_office(tmp_path), await publish("Fries"))
-    assert "Beer is no longer on the price list, but has stock (delivered: 10 to Bar A, 5 to Bar B)" in warning
+    assert "Beer is no longer on the price list, but has stock at Bar A, Bar B" in warning
     assert [product.number for product in (await publish("Beer 50 cl", "Beer")).products] == [4, 3]
 
 
