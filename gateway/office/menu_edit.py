@@ -100,7 +100,8 @@ class MenuEdit:
             if row.origin is not None
         }
         new_names, old_names = Counter(new for new, _ in names), Counter(old for _, old in names)
-        return {new: old for new, old in names if new != old and new_names[new] == old_names[old] == 1}
+        renames = {new: old for new, old in names if new_names[new] == old_names[old] == 1}
+        return {new: old for new, old in renames.items() if not _is_reordered(new, renames)}
 
     def apply(self, current: ListTable, warn: Callable[[str], None]) -> ListTable:
         heading = _time_column(self.hours) if any(row.new_price for row in self.rows) else ""
@@ -138,6 +139,14 @@ class MenuEdit:
                 return index
         is_unique = sum(row["product"].casefold() == name for row in self.shown.rows) == len(namesakes) == 1
         return namesakes[0] if is_unique else None
+
+
+def _is_reordered(name: str, renames: Mapping[str, str]) -> bool:
+    """Return True if a name is unchanged, or has only changed places with others."""
+    old = renames[name]
+    while old != name and old in renames:
+        old = renames[old]
+    return old == name
 
 
 def _read_row(value: object, shown: ListTable) -> MenuRow:

@@ -116,6 +116,9 @@ def test_replacements_keep_the_menu_the_stock_and_the_trader(tmp_path):
             assert sales == {"Truck": "4.00", "Truck (series 2)": "8.00", "Truck (series 3)": "4.00", "": "16.00"}
             third.request("open", "opened")
             third.request("float 100")
+            office.confirm(office.submit(office.get("/lists/count"), "/lists/count", **{"number:Fries": "3"}))
+            expect_stock(third, 3)
             sell_fries(third)
+            expect_stock(third, 2)
             count_and_close(third, 104)
             office.wait_for("/closing", NightVerdict.COMPLETE_IN_CLOSING.format(night=2))

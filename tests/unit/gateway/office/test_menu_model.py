@@ -10,6 +10,7 @@ from gateway.office.form_data import FormData
 from gateway.office.menu_edit import MenuEdit, editable_table
 from mesh.errors import LocalError
 from mesh.office.list_import import import_prices
+from mesh.office.renames import NO_RENAMES
 from mesh.office.settings import new_event_fields
 from mesh.office.spreadsheets.grid import ignore_note
 from mesh.office.state import load_office
@@ -31,9 +32,9 @@ class Event:
         trio.run(create_venue, venue, "manager", new_event_fields("Riverside", "EUR", ["north"], "50", None))
         self.publish(FIRST)
 
-    def publish(self, source):
+    def publish(self, source, renames=NO_RENAMES):
         """Return the sentences of the preview."""
-        preview = import_prices(self.venue, source, ignore_note, lambda *preview: None)
+        preview = import_prices(self.venue, source, ignore_note, lambda *preview: None, renames=renames)
         self.catalogue = trio.run(load_office, self.venue).views.catalogue.current()
         self.table = editable_table(self.catalogue, EUR)
         return [*preview.advice, *preview.review.warnings]
@@ -48,7 +49,7 @@ class Event:
         columns = self.table.columns
         field = [[row.get("origin"), removed, *(row.get(key, "") for key in columns), ""] for row, removed in lines]
         edit = MenuEdit.read(FormData({"rows": [json.dumps(field)]}, {}), self.table)
-        return self.publish(lambda current: edit.apply(current, ignore_note))
+        return self.publish(lambda current: edit.apply(current, ignore_note), edit.renames)
 
     def buttons(self):
         """Return what a register charges for each product, or pays out for its return."""
@@ -102,6 +103,7 @@ def check_payouts_are_named(before, after, sentences):
             paid = EUR.format(-amount)
             phrases = (
                 f"{name} becomes a deposit: it is not on sale, and each return pays out {paid}",
+                f"called {name}, and stays returnable: it is not on sale, and each return pays out {paid}",
                 f"{name} will refund {paid}",
             )
             assert any(phrase in sentence for phrase in phrases for sentence in sentences)
@@ -123,8 +125,8 @@ def test_registers_do_what_the_table_says(tmp_path, seed):
         check_payouts_are_named(before, promised, sentences)
 
         if rng.random() < 0.3:
-            origins = {row["product"]: row["origin"] for row in event.rows()}
-            sentences = event.submit([row | {"origin": origins.get(row["product"])} for row in shown])
+            origins = {product.number: index for index, product in enumerate(event.catalogue.products)}
+            sentences = event.submit([row | {"origin": origins.get(products[row["origin"]].number)} for row in shown])
             assert event.catalogue.products == products, "one edit undoes another"
             check_payouts_are_named(promised, before, sentences)
         elif rng.random() < 0.2:

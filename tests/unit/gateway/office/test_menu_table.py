@@ -133,7 +133,7 @@ def test_changes_from_elsewhere_survive_even_after_going_back(browser, venue):
 
 def test_renamed_deposits_stay_deposits(browser, venue):
     preview = MenuTable(browser).remove("Wine").set("Mug", product="Jug").set("Cup", product="Glass").preview()
-    assert "Mug is now called Jug, and stays returnable" in preview.text and "WARNING" not in preview.text
+    assert "Mug is now called Jug, and stays returnable" in preview.text and "Mug is removed" not in preview.text
     browser.confirm(preview)
     glass, jug = published(venue).deposits
     assert (glass.name, jug.name, published(venue).products[0].deposit) == ("Glass", "Jug", glass.number)
@@ -347,6 +347,14 @@ def test_renamed_product_keeps_its_stock_and_a_removed_one_can_be_counted(venue,
         assert "Bar A Fries 5 3 2 Bar A Lager 9 3 6" in counted and "Bar A Beer" not in counted
         MenuTable(browser).set("Lager", product="Fries").publish()
     assert [product.number for product in published(venue).products] == [2], "the name means the one that has stock"
+
+
+def test_rows_that_swap_names_only_change_places(browser, venue):
+    upload(browser, "product;price\nBeer;5\nWine;4\n")
+    MenuTable(browser).set("Beer", product="x", price="4").set("Wine", product="Beer").set(
+        "x", product="Wine"
+    ).publish()
+    assert [(one.name, one.number) for one in published(venue).products] == [("Wine", 3), ("Beer", 1)]
 
 
 def test_row_that_leaves_its_namesakes_is_a_new_product(browser, venue):
