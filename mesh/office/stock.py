@@ -13,14 +13,18 @@ from mesh.office.lists import ListRejected, require_fit
 from mesh.office.manager import open_manager
 from mesh.office.state import OfficeState
 from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.entries.clocks import LEDGER
 from mesh.payments.entries.stock import Delivery, StockKey
 from mesh.payments.entries.stock_count import DeviceMark, StockCount
+from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.device import require_edit_quota
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.lists.catalogue import product_name
 from mesh.payments.views.lists.stock import StockLevel, StockPlaces
 from mesh.payments.views.lists.stock_counts import HeldLog, SalesSinceCounts
+from mesh.payments.views.night.clock_offsets import find_offsets
 from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.liveness import newest_by_device
 from mesh.payments.views.sales.log_order import money_logs
 
 
@@ -91,7 +95,7 @@ class StockSurvey:
 
 def mark_devices(holdings: Holdings, now_ms: int, clock_offsets_ms: Mapping[int, int]) -> dict[int, DeviceMark]:
     """Return how far each device has got, by serial."""
-    marks = {}
+    marks, clock_offsets_ms = {}, {**clock_offsets_ms, **_offsets_from_ledger(holdings, now_ms)}
     for device in holdings.views.devices.all():
         mark = DeviceMark(min(max(0, now_ms + clock_offsets_ms.get(device.serial, 0)), TIME_MS_MAX))
         for log in money_logs(_held_logs(holdings, holdings.views.closes.money_logs(device.serial)))[-1:]:
@@ -100,6 +104,15 @@ def mark_devices(holdings: Holdings, now_ms: int, clock_offsets_ms: Mapping[int,
         marks[device.serial] = mark
     # This office knows all its deliveries so far, so any other is later, whatever its clock does.
     return marks | {holdings.certificate.serial: DeviceMark(now_ms=0)}
+
+
+def _offsets_from_ledger(holdings: Holdings, now_ms: int) -> dict[int, int]:
+    """An office that only runs commands reads no clock. It then takes the ledger's for its own."""
+    logs = newest_by_device(list(holdings.views.heartbeats.logs())).values()
+    newest = {key_id(log.device.log_key): log for log in logs}
+    measured = find_offsets(newest, key_id(holdings.certificate.log_key), (), now_ms)
+    offsets_ms = find_offsets(newest, LEDGER, (), now_ms)
+    return {newest[one].device.serial: offsets_ms[one] for one in newest if one in offsets_ms and one not in measured}
 
 
 def sold_since_counts(holdings: Holdings, places: StockPlaces, since_counts: SalesSinceCounts) -> Counter[StockKey]:

@@ -15,11 +15,14 @@ from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.takings_index import TakingsIndex
 from mesh.core.kinds import Kind
 from mesh.office.stock import StockSurvey, expected_stock, mark_devices, plan_count
+from mesh.payments.entries.clocks import LEDGER
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from mesh.payments.views.config.bars import Bar, Bars, Placement, bar_tag
 from mesh.payments.views.lists.stock_counts import SalesSinceCounts
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.scope import NightIndex
+from tests.support.devices import telemetry
+from tests.support.devices.telemetry import GATE, A, Site, party
 from tests.support.factory import NOON_MS, Venue
 from tests.support.night.logs import HeldLogs
 from tests.support.register.stock import PRODUCTS, Office, Register, cash_sale, offered
@@ -217,6 +220,14 @@ def test_sales_after_a_count_are_deducted_when_the_clock_falls_back(night, sells
     night.restart("Solo")
     night.sell("Solo", {1: 9})
     assert night.at_office() == night.at_ledger() == {("solo", 1): 61 - sells_first}
+
+
+def test_office_that_reads_no_clock_goes_by_the_ledgers():
+    site = Site(clocks={"bar A": -3600})
+    site.beat(GATE, 0, A, reads={LEDGER: 0, party(A): -3600})
+    site.beat(A, 0, GATE, knows_skew=False, reads={party(GATE): 0})
+    held = HeldLogs(telemetry.VENUE, list(site.logs.values()))
+    assert mark_devices(held, NOON_MS, {})[A.certificate.serial].now_ms == NOON_MS - HOUR_MS
 
 
 def test_count_stands_before_the_ledger_has_the_sales_that_the_office_had(night):

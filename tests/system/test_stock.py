@@ -19,15 +19,7 @@ def test_repeated_delivery_is_recorded_only_with_the_again_flag(tmp_path: Path) 
     enrol(event.office, "Bar A", "reader")
     assert "already recorded" in event.deliver()
     shown = run_ok(STOCK, "show", "--venue", event.office).split()
-    assert shown == [
-        "Bar",
-        "Product",
-        "Delivered",
-        "Sold",
-        "Remaining",
-        *("Bar", "A", "Beer", "6", "0", "6"),
-        *("Bar", "A", "Fries", "20", "0", "20"),
-    ]
+    assert shown == ["Bar", "Product", "Delivered", "Bar", "A", "Beer", "6", "Bar", "A", "Fries", "20"]
 
 
 @pytest.mark.proves("S3.9", "S3.17")

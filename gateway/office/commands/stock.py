@@ -105,13 +105,13 @@ def count(counts: Path, venue: Path, *, dry_run: bool, yes: bool, **network: Any
 @stock.command()
 @venue_option
 def show(venue: Path) -> None:
-    """Show the stock by bar and product, from the sales that the office has.
+    """Show delivered quantities by bar and product, with the differences that counts found.
 
-    Delivered includes the differences that counts found. 'tapmesh settlement stock' also deducts online shop orders.
+    For the remaining stock, use 'tapmesh settlement stock'.
     """
-    levels = sorted(stock_rows(trio.run(load_office, venue).views, survey_stock(venue).levels), key=lambda row: row[:2])
-    rows = [(bar, product, str(one.delivered), str(one.taken), str(one.left)) for bar, product, one in levels]
+    levels = stock_rows(trio.run(load_office, venue).views, survey_stock(venue).levels)
+    rows = sorted((bar, product, str(level.delivered)) for bar, product, level in levels)
     if not rows:
         echo("No deliveries have been recorded. See 'tapmesh stock deliver --help'")
         return
-    echo_lines(format_table([("Bar", "Product", "Delivered", "Sold", "Remaining"), *rows], "<<>"))
+    echo_lines(format_table([("Bar", "Product", "Delivered"), *rows], "<<>"))

@@ -6,12 +6,14 @@ import re
 import pytest
 import trio
 
+from gateway.office.sales_reader import survey_stock
 from mesh.core.kinds import Kind
 from mesh.limits import PRICE_HOURS_MAX, PRODUCTS_MAX
 from mesh.office.settings import new_event_fields
 from mesh.office.state import load_office
 from mesh.office.venue import create_venue
 from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.payments.views.lists.stock import StockLevel
 from mesh.shell.identity.authority import open_authority
 from mesh.shell.system.runtime import unix_ms
 from tests.support.devices.replicas import OFFLINE, store_logs
@@ -337,7 +339,7 @@ def test_count_that_matches_is_not_lowered_by_a_late_sale(venue, bar, tmp_path):
     bar.restart(time_ms=bar.logs[-1].time_ms)
     bar.sell({1: 2})
     store_logs(venue / "manager", bar.logs[-1])
-    assert "Bar A Beer 12 5 7" in " ".join(tapmesh("stock", "show", "--venue", venue).split())
+    assert survey_stock(venue).levels["bar a", 1] == StockLevel(delivered=12, taken=5)
 
 
 def test_renamed_product_keeps_its_stock_and_a_removed_one_can_be_counted(venue, bar):
@@ -382,4 +384,4 @@ def test_count_by_command_is_idempotent(venue, bar, tmp_path):
     assert "Dry run" in preview and "sales may be missing from Bar A." in preview
     assert "Recorded a count of 1 line for Bar A" in tapmesh(*command)
     tapmesh(*command)
-    assert "Bar A Beer 10 3 7 Bar A Fries 3 3 0" in " ".join(tapmesh("stock", "show", "--venue", venue).split())
+    assert "Bar A Beer 10 Bar A Fries 3" in " ".join(tapmesh("stock", "show", "--venue", venue).split())
