@@ -40,7 +40,6 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.BackUp: Button("Back up the event", "/backup"),
     remedies.PublishPrices: Button("Upload a price list", "/lists#prices", form="/lists/prices"),
     remedies.PublishStaff: Button("Upload a staff list", "/lists#staff", form="/lists/staff"),
-    remedies.DeliverStock: Button("Record a delivery", "/lists/delivery"),
     remedies.CountStock: Button("Count stock", "/lists/count", "/lists/count?bar="),
     remedies.ChangeLimits: Button("Change the limits", "/settings#limits"),
     remedies.AcceptReturns: Button("Open the settings", "/settings#venue"),

@@ -128,10 +128,6 @@ class PublishStaff(Remedy):
     words, action = "staff publish", "publish a staff list"
 
 
-class DeliverStock(Remedy):
-    words, action = "stock deliver", "record a delivery"
-
-
 class CountStock(Remedy):
     words, action = "stock count", "count the stock"
 

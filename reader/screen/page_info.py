@@ -6,7 +6,7 @@ A poll is answered from cached values and triggers a refresh, which runs only wh
 from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import partial
-from itertools import chain, islice, tee
+from itertools import islice, tee
 from typing import Final
 
 import trio
@@ -19,10 +19,7 @@ from mesh.payments.entries.sale import LineKind, SaleBody, decode_sale
 from mesh.payments.formatting.labels import format_local_time
 from mesh.payments.running.device import Device
 from mesh.payments.service.status import StatusReporter
-from mesh.payments.views.lists.stock import StockPlaces, stock_levels_at
 from mesh.payments.views.register.sales import format_plain_amount
-from mesh.payments.views.sales.log_order import money_logs
-from mesh.payments.views.workplaces import bars_with_sales
 from mesh.payments.views.wristbands.refunds import refunded_minor
 from mesh.replication.backlog import Backlog
 from reader.display.panel_parts import order_choices
@@ -36,11 +33,10 @@ from reader.register.own_sales import (
     SaleHistory,
     payment_of,
     read_history,
-    read_log_sales,
     scan_own_entries,
-    stored_predecessors,
 )
 from reader.register.refund_selection import refunds_of
+from reader.screen.low_stock import LowStock
 from reader.screen.outcomes import PAID_ORDERS_MAX
 from reader.screen.page_protocol import ReceiptSummary, ReceiptSummaryLine, RegisterInfo, catalogue_id
 
@@ -48,8 +44,6 @@ REFRESH_S: Final = 3.0
 RANKING_SALES: Final = 500
 """Number of recent sales that determine the best sellers: about one busy evening."""
 RECEIPTS_SHOWN: Final = 20
-LOW_STOCK: Final = 10
-"""Stock level at which a product's button starts to show the remaining quantity."""
 
 
 class PageInfo:
@@ -68,13 +62,7 @@ class PageInfo:
         self._abilities, self._prints, self._reporter = abilities, prints, StatusReporter(device)
         self._here_only_minor = 0
         self._best_sellers: tuple[int, ...] = ()
-        self._low_stock: dict[int, int] = {}
-        self._sold_here: list[SaleBody] = []
-        """This register's sales, newest first. Cached only if the bar has recorded deliveries."""
-        self._sold_before: dict[bytes, list[SaleBody]] = {}
-        """The sales of the registers that this one replaces, by log id. They came from the same stock."""
-        self._heights_read: dict[bytes, int | None] = {}
-        self._newest_entry_id, self._history_version = b"", 0
+        self._low_stock = LowStock(device)
         self._polled = trio.Event()
 
     def prices(self) -> tuple[Catalogue | None, tuple[int, ...], tuple[str, ...], bool]:
@@ -103,7 +91,7 @@ class PageInfo:
             list=catalogue_id(self._device.views.catalogue.current()),
             is_test=self._device.identity.root.is_test,
             has_antenna=abilities.has_antenna,
-            left=self._low_stock,
+            left=self._low_stock.left,
             catch_up_percent=None if backlog is None else backlog.percent,
             clock_is_wrong=self._register.clock.fault() is not None,
             offers_payout_override=has_pin and self._device.views.closes.last_night() is not None,
@@ -126,37 +114,8 @@ class PageInfo:
             at_risk = await self._reporter.money_at_risk()
             self._here_only_minor = at_risk.amount_minor
             await self._device.precedence.yield_to_tap()
-            await self._refresh_stock()
+            await self._low_stock.refresh()
             await trio.sleep(REFRESH_S)
-
-    async def _refresh_stock(self) -> None:
-        """Recompute low stock, reading only the sales since the last refresh."""
-        name, views = self._device.certificate.name, self._device.views
-        places = StockPlaces(views.stock, views.venue.bars(), views.catalogue)
-        if not (delivered := places.delivered_only_to(name, bars_with_sales(views, self._device.certificate))):
-            self._low_stock = {}
-            return
-
-        if self._history_version != (version := self._device.history.version):  # Earlier sales have returned.
-            self._history_version, self._newest_entry_id, self._sold_here = version, b"", []
-        for log in money_logs(chain(*stored_predecessors(self._device))):
-            if self._heights_read.get(log.log_id) != log.height:
-                self._heights_read[log.log_id] = log.height
-                self._sold_before[log.log_id] = await read_log_sales(self._device, log)
-
-        def find_low_stock(sales: Iterator[tuple[Entry, SaleBody]]) -> tuple[bytes, list[SaleBody], dict[int, int]]:
-            newest, new = self._newest_entry_id, list[SaleBody]()
-            for entry, sale in sales:
-                if entry.id == self._newest_entry_id:
-                    break
-                newest = entry.id if not new else newest
-                new.append(sale)
-            sold = [*new, *self._sold_here]
-            levels = stock_levels_at(name, delivered, chain(sold, *self._sold_before.values()), places.first_rows)
-            left = {number: level.left for product, level in levels.items() for number in places.rows_of(product)}
-            return newest, sold, {number: count for number, count in left.items() if count <= LOW_STOCK}
-
-        self._newest_entry_id, self._sold_here, self._low_stock = await self._scan_sales(find_low_stock)
 
     def tablet_manager(self, screen: str) -> str | None:
         """Return who is signed in at a screen that may pair tablets, or None if it may not."""

@@ -100,6 +100,7 @@ from mesh.payments.entries.sighting import decode_sighting, encode_sighting
 from mesh.payments.entries.staff import decode_supervisors
 from mesh.payments.entries.standings import Standing, StandingUpdate, decode_standing, decode_standing_update
 from mesh.payments.entries.stock import Delivery, decode_delivery
+from mesh.payments.entries.stock_count import DeviceMark, StockCount, decode_count
 from mesh.payments.entries.takings import CashAndCard, ReceivedTakings, TillNight, decode_takings
 from mesh.payments.entries.tap_body import decode_abort, decode_tap
 from mesh.payments.entries.ticket import (
@@ -234,6 +235,12 @@ def _read_standings(data):
     for row in update.rows:
         decode_standing(row[8:])
     return encode([update.number, update.rows, *decode_array(data, bytes_max=len(data))[2:]])
+
+
+def _read_stock_count(data):
+    count = decode_count(data)
+    assert decode_count(count.encode()).encode() == count.encode()
+    return data
 
 
 def _read_release_report(data):
@@ -567,6 +574,11 @@ PLAIN: Final = {
     "stock": Target(
         lambda data: decode_delivery(data).encode(),
         (Delivery({("Bar A", 1): 24, ("Bar A", 300): 1, ("K\u00e4sebar", 1): -24}, 2).encode(),),
+        bytes_max=512,
+    ),
+    "stock_count": Target(
+        _read_stock_count,
+        (StockCount(9, {("Main", 1): 70}, {"One": "Main"}, {7: DeviceMark(9, bytes(16), 3, 8)}, frozenset()).encode(),),
         bytes_max=512,
     ),
     "release": Target(_read_release_report, (ReleaseReport(Release(0, 8), {bytes(4): UNSTATED}).encode(),)),

@@ -49,6 +49,7 @@ from mesh.payments.entries.sighting import SIGHTING
 from mesh.payments.entries.staff import STAFF, SUPERVISORS
 from mesh.payments.entries.standings import STANDINGS
 from mesh.payments.entries.stock import STOCK
+from mesh.payments.entries.stock_count import STOCK_COUNT
 from mesh.payments.entries.supplement import SUPPLEMENT, TICKET_SUPPLEMENT
 from mesh.payments.entries.takings import TAKINGS
 from mesh.payments.entries.tap import ABORT, TAP
@@ -64,6 +65,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION, ACK_BATCH, DOUBLE_SPEND),
     APPROVAL_RELEASE,
     NIGHT_MARK,
+    STOCK_COUNT,
     SIGN_OFF,
     SIGHTING,
     DEVICE_RETURN,

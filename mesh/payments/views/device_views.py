@@ -303,7 +303,8 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.SUPERVISORS: lambda views, entry: views.staff.fold_supervisors(
         entry.log_id, entry.seq, entry.author.roles, entry.body
     ),
-    Kind.STOCK: lambda views, entry: views.stock.fold(*entry.with_roles),
+    Kind.STOCK: lambda views, entry: views.stock.fold_delivery(*entry),
+    Kind.STOCK_COUNT: lambda views, entry: views.stock.counts.fold(*entry.with_roles),
     Kind.TRADER: lambda views, entry: views.assignments.fold(*entry.with_roles),
     Kind.TAKINGS: lambda views, entry: views.takings.fold(*entry.with_roles),
     Kind.BUNDLE_KEY: lambda views, entry: views.bundle_keys.fold(*entry.with_roles),
