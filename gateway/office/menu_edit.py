@@ -9,6 +9,7 @@ contradicts it is refused.
 """
 
 import json
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -91,12 +92,16 @@ class MenuEdit:
 
     @property
     def renames(self) -> dict[str, str]:
-        """The old names by the new ones. Another letter case keeps the product, so it is no rename."""
+        """The old names by the new ones. A row that leaves or joins other rows of one product is no rename."""
         kept = (row for row in self.rows if not row.is_removed)
-        names = (
-            (row.cells["product"], self.shown.rows[row.origin]["product"]) for row in kept if row.origin is not None
-        )
-        return {new: old for new, old in names if new.casefold() != old.casefold()}
+        names = {
+            (row.cells["product"].casefold(), self.shown.rows[row.origin]["product"].casefold())
+            for row in kept
+            if row.origin is not None
+        }
+        new_names, old_names = Counter(new for new, _ in names), Counter(old for _, old in names)
+        renames = {new: old for new, old in names if new_names[new] == old_names[old] == 1}
+        return {new: old for new, old in renames.items() if not _is_reordered(new, renames)}
 
     def apply(self, current: ListTable, warn: Callable[[str], None]) -> ListTable:
         heading = _time_column(self.hours) if any(row.new_price for row in self.rows) else ""
@@ -134,6 +139,14 @@ class MenuEdit:
                 return index
         is_unique = sum(row["product"].casefold() == name for row in self.shown.rows) == len(namesakes) == 1
         return namesakes[0] if is_unique else None
+
+
+def _is_reordered(name: str, renames: Mapping[str, str]) -> bool:
+    """Return True if a name is unchanged, or has only changed places with others."""
+    old = renames[name]
+    while old != name and old in renames:
+        old = renames[old]
+    return old == name
 
 
 def _read_row(value: object, shown: ListTable) -> MenuRow:
