@@ -1,12 +1,15 @@
 """An upper bound on the loss from cloned wristbands while a venue is partitioned.
 
 Each partition accepts a wristband's unsettled debits up to the offline limits, however many copies it sees
-(:mod:`reader.wristbands.offline_limits`). The genuine balance covers one partition::
+(:mod:`reader.wristbands.offline_limits`). No genuine balance need cover any of that: a copy may show a torn top-up that
+is later cancelled, and the other partitions take it for one whose entry has not arrived. For each wristband::
 
-    at a bar        = min(offline ceiling, per-tap cap x offline tap limit)
-    at a till       = offline ceiling, because one payout or reissue can take all of it
-    exposure        = wristbands x the sum over all partitions but one, taking those with a till first
-    reimbursements  = wristbands x reimbursement cap
+    at a bar       = min(offline ceiling, per-tap cap x offline tap limit)
+    at a till      = offline ceiling, because one payout with the manager's PIN can take all of it
+    overdraft      = the sum over all partitions
+    override       = top-up cap, which a replacement with that PIN can move although it was spent in another partition
+    reimbursement  = reimbursement cap, which the closing grants by default
+    exposure       = overdraft + override + reimbursement
 
 A reader cannot link a replacement to its predecessor before the reissue's entry arrives, so each replacement counts as
 a further wristband. The velocity limit is not a term, because it follows a counter on the chip and a restart resets it.
@@ -49,7 +52,7 @@ class CloneThreat:
     tills: int = 1
     """Number of the readers that are tills."""
     stated: ConfiguredLimits = DEFAULT_LIMITS
-    """The configured limits, from which the reimbursement cap derives."""
+    """The configured limits, from which the top-up and reimbursement caps derive."""
 
     @property
     def taps(self) -> int:
@@ -80,14 +83,25 @@ class CloneThreat:
 
     @property
     def reimbursements_minor(self) -> int:
-        """The most that the venue repays to the owners of the wristbands, in addition to the exposure."""
+        """The most that the venue repays to the owners of the wristbands."""
         return self.wristbands * self.reimbursement_cap_minor
 
+    @property
+    def top_up_cap_minor(self) -> int:
+        return self.stated.caps(self.per_tap_cap_minor).top_up_minor
+
+    def overdrafts_minor(self, partitions: int) -> int:
+        """Return the most that the partitions accept beyond the genuine balances."""
+        with_till = min(self.tills, partitions)
+        return self.wristbands * (with_till * self.till_spent_minor + (partitions - with_till) * self.spent_minor)
+
+    def overrides_minor(self, partitions: int) -> int:
+        """Return the most that cut-off tills move to replacements, although it was spent elsewhere."""
+        return self.wristbands * self._within_balance(self.top_up_cap_minor) if self.tills and partitions > 1 else 0
+
     def exposure_minor(self, partitions: int) -> int:
-        """Return the total spending beyond the genuine balances."""
-        uncovered = max(0, partitions - 1)
-        with_till = min(self.tills, uncovered)
-        return self.wristbands * (with_till * self.till_spent_minor + (uncovered - with_till) * self.spent_minor)
+        """Return the most that the venue loses."""
+        return self.overdrafts_minor(partitions) + self.overrides_minor(partitions) + self.reimbursements_minor
 
     def paced(self) -> CloneThreat:
         """Return a copy whose tap limit is what a thief can reach at the assumed pace, before being noticed."""
@@ -103,7 +117,9 @@ class CloneThreat:
             case ExposureFactor.CEILING:
                 return replace(self, limits=replace(limits, ceiling_minor=limits.ceiling_minor // 2))
             case ExposureFactor.CAP:
-                return replace(self, per_tap_cap_minor=self.per_tap_cap_minor // 2)
+                caps = self.stated.caps(self.per_tap_cap_minor)  # Like the ceiling, they keep their values.
+                stated = replace(self.stated, top_up_cap_minor=caps.top_up_minor, copy_cap_minor=caps.copy_minor)
+                return replace(self, per_tap_cap_minor=self.per_tap_cap_minor // 2, stated=stated)
             case ExposureFactor.TAPS:
                 return replace(self, limits=replace(limits, taps_max=limits.taps_max // 2))
             case ExposureFactor.VELOCITY:

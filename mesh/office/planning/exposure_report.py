@@ -51,22 +51,28 @@ def explain(exposure: CloneExposure, currency: Currency) -> list[str]:
     paragraphs = [
         (
             f"If no reader can reach another, {threat.wristbands} cloned wristbands can cost up to {total}: all clones "
-            f"of one wristband together spend at most {spent} at each of {worst.parts} readers{at_till}, and the "
-            "genuine balance covers one reader. Each replacement of a wristband counts as a further wristband."
+            f"of one wristband together spend at most {spent} at each of {worst.parts} readers{at_till}, beyond "
+            "its genuine balance. Each replacement of a wristband counts as a further wristband."
         ),
         advise(
-            f"Reimbursing their owners can add up to {currency.format(threat.reimbursements_minor)}: "
+            f"That includes up to {currency.format(threat.reimbursements_minor)} for reimbursing their owners: "
             f"{currency.format(threat.reimbursement_cap_minor)} per wristband",
             option(" ('tapmesh venue limits --copy-cap').", "."),
         ),
     ]
+    if overrides_minor := threat.overrides_minor(worst.parts):
+        paragraphs.append(
+            f"It also includes up to {currency.format(overrides_minor)} for replacements with the manager's PIN: "
+            "a till that is cut off can move a balance that was spent elsewhere, up to the top-up cap."
+        )
     if exposure.dominant is not None:
         paragraphs.append(
             f"The most effective limit is {exposure.dominant.factor.value}: halving it reduces the loss to "
             f"{currency.format(exposure.dominant.exposure_minor)}."
         )
-    elif worst.exposure_minor:
-        lower = replace(threat, limits=replace(threat.limits, ceiling_minor=threat.spent_minor // 2))
+    elif threat.overdrafts_minor(worst.parts):
+        lower_limits = replace(threat.limits, ceiling_minor=threat.spent_minor // 2)
+        lower = replace(threat, limits=lower_limits, balance_minor=None)
         paragraphs.append(
             "Only the assumed balance limits this loss, and nothing enforces that balance. Set an offline "
             f"ceiling below {spent}: {currency.format(lower.limits.ceiling_minor)} limits the loss to "
@@ -125,7 +131,8 @@ def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currenc
         (
             "Top-ups from a stolen till can be paid out at any time, at most "
             f"{currency.format(stolen.payout_minor(CashSource.TILL))} in one tap. A till pays out other forged "
-            f"balances only while it is offline, at most {currency.format(stolen.payout_minor(CashSource.OTHER))}. No "
+            "balances only offline and with the manager's PIN, at most "
+            f"{currency.format(stolen.payout_minor(CashSource.OTHER))}. No "
             f"till pays out more than {currency.format(stolen.caps.till_payouts_minor)} in a night. A till that tops "
             f"up more than {currency.format(stolen.caps.till_top_ups_minor)} in a night is flagged."
         ),
@@ -168,6 +175,8 @@ def as_json(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Cur
             for scenario in exposure.situations
         ],
         "exposure_minor": exposure.worst.exposure_minor,
+        "overdrafts_minor": threat.overdrafts_minor(exposure.worst.parts),
+        "overrides_minor": threat.overrides_minor(exposure.worst.parts),
         "reimbursement_cap_minor": threat.reimbursement_cap_minor,
         "reimbursements_minor": threat.reimbursements_minor,
         "paced_exposure_minor": threat.paced().exposure_minor(exposure.worst.parts),
@@ -204,8 +213,11 @@ def _scenario_table(exposure: CloneExposure, currency: Currency) -> Table:
     for scenario in exposure.situations:
         amounts = scenario.exposure_minor // exposure.threat.wristbands, scenario.exposure_minor
         table.add_row(scenario.name, str(scenario.parts), *map(currency.format_plain, amounts))
-    amounts = exposure.threat.reimbursement_cap_minor, exposure.threat.reimbursements_minor
-    table.add_row("plus reimbursements", "", *map(currency.format_plain, amounts))
+    threat = exposure.threat
+    parts = {"overrides": threat.overrides_minor(exposure.worst.parts), "reimbursements": threat.reimbursements_minor}
+    for name, total_minor in parts.items():
+        amounts = total_minor // threat.wristbands, total_minor
+        table.add_row(f"of which {name}", "", *map(currency.format_plain, amounts))
     return table
 
 

@@ -14,7 +14,7 @@ Tills (top-up stations) also pay out forged balances in cash, at the same rate, 
     cash      = tills x min(till's cap, payouts x payout)
 
 A stolen till's top-ups are credited to the accounts, so other tills pay them out at any time. A balance from another
-device is in no account, and is paid out only while a till cannot reach the settlement service for an online check.
+device is in no account, and is paid out only with the manager's PIN, while an online check gets no answer.
 A stolen reader's deposit returns are in the accounts too, and `payout` is as for a till. Up to the reader's cap they
 can also be claimed by bank, which adds the cap. Beyond it, every device that knows of them refuses to pay them out.
 Deposits that a forged balance paid can be returned for cash at any register. They are part of `sales`, not of `cash`.

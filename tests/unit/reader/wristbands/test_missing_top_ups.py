@@ -47,7 +47,7 @@ def chip(site):
 
 def exposure_minor(site):
     threat = CloneThreat(site.world.terms.limits, CAP_MINOR, None, wristbands=1, noticed_s=3600, pace_s=1)
-    return threat.exposure_minor(len(site.readers))
+    return threat.overdrafts_minor(len(site.readers) - 1)  # Without torn top-ups, the balance covers one partition.
 
 
 def spend_all(reader, chip):

@@ -101,7 +101,7 @@ def till(site):
 def exposure_minor(site):
     """Return the bound for one cloned wristband, with every reader alone."""
     threat = CloneThreat(site.world.terms.limits, CAP_MINOR, None, wristbands=1, noticed_s=3600, pace_s=1)
-    return threat.exposure_minor(len(site.readers))
+    return threat.overdrafts_minor(len(site.readers) - 1)  # Without torn top-ups, the balance covers one partition.
 
 
 def test_regular_guest_is_declined_until_the_last_tap_is_settled(site, till):

@@ -29,10 +29,11 @@ THREAT = CloneThreat(LIMITS, 2000, balance_minor=10_000, wristbands=3, noticed_s
 
 
 @pytest.mark.proves("S1.9")
-def test_each_clone_spends_the_ceiling_in_all_partitions_but_one():
-    report = compute_exposure(THREAT, zones=2, readers=5)
-    assert [situation.exposure_minor for situation in report.situations] == [3 * 1 * 6000, 3 * 4 * 6000]
-    assert (report.dominant.factor, report.dominant.exposure_minor) == (ExposureFactor.CEILING, 3 * 4 * 3000)
+def test_each_clone_costs_the_ceiling_in_every_partition_an_override_and_a_reimbursement():
+    report, rest_minor = compute_exposure(THREAT, zones=2, readers=5), 3 * (10_000 + 6000)
+    assert [situation.exposure_minor - rest_minor for situation in report.situations] == [3 * 2 * 6000, 3 * 5 * 6000]
+    assert report.dominant.factor is ExposureFactor.CEILING
+    assert report.dominant.exposure_minor == 3 * 5 * 3000 + rest_minor
 
 
 @pytest.mark.parametrize(
@@ -49,10 +50,10 @@ def test_spending_bound_per_partition(threat, taps, spent_minor):
     assert (threat.taps, threat.spent_minor) == (taps, spent_minor)
 
 
-@pytest.mark.parametrize(("tills", "each_minor"), [(0, 3 * 2000), (1, 6000 + 2 * 2000), (9, 3 * 6000)])
+@pytest.mark.parametrize(("tills", "each_minor"), [(0, 4 * 2000), (1, 6000 + 3 * 2000), (9, 4 * 6000)])
 def test_till_pays_out_the_ceiling_in_one_tap(tills, each_minor):
     threat = replace(THREAT, limits=replace(LIMITS, taps_max=1), tills=tills)
-    assert threat.exposure_minor(4) == 3 * each_minor
+    assert threat.overdrafts_minor(4) == 3 * each_minor
 
 
 def test_only_limits_apply_without_an_assumed_balance():
@@ -64,8 +65,8 @@ def test_only_limits_apply_without_an_assumed_balance():
     }
 
 
-def test_single_reader_has_no_exposure():
-    assert compute_exposure(THREAT, zones=1, readers=1).worst.exposure_minor == 0
+def test_override_needs_a_till_and_a_second_partition():
+    assert THREAT.overrides_minor(1) == replace(THREAT, tills=0).overrides_minor(5) == 0
 
 
 @given(
@@ -128,7 +129,7 @@ def test_simulated_thieves_in_a_venue_without_a_network_stay_below_the_bound():
             pace_s=1.0,
         )
         stolen.append(at_risk_minor(world))
-        assert stolen[-1] <= compute_exposure(threat, zones=4, readers=4).worst.exposure_minor
+        assert stolen[-1] <= threat.overdrafts_minor(3), "without torn top-ups, the balance covers one partition"
 
     for seed in range(1, 5):
         play(parse_scenario(PARTITIONED), seed, after=check_bound)
@@ -150,7 +151,7 @@ def test_example_plan_works_unchanged(example):
     result = run(example)
     assert result.exit_code == 0, result.output
     words = " ".join(result.stdout.split())
-    assert "limit is the offline ceiling: halving it reduces the loss to EUR 11100.00." in words
+    assert "limit is the offline ceiling: halving it reduces the loss to EUR 14000.00." in words
     assert re.search("[⠁-⣿]{3}", result.stdout), "a line of the plot"
     assert max(len(line.rstrip()) for line in result.stdout.splitlines()) <= 80
 
@@ -166,11 +167,13 @@ def test_pace_is_only_a_what_if_option(example):
     assert "No reader enforces that." in " ".join(run(example, "--noticed", "1s").stdout.split())
 
 
-def test_reimbursements_are_a_separate_term():
+def test_total_includes_overrides_and_reimbursements():
     options = ("--zone", "main=2", "--per-tap-cap", "50", "--wristbands", "2")
     report = figures(*options, "--ceiling", "100")
-    assert (report["exposure_minor"], report["reimbursements_minor"]) == (2 * 10_000, 2 * 15_000)
-    assert "can add up to EUR 300.00: EUR 150.00 per wristband" in " ".join(run(*options).stdout.split())
+    parts_minor = [report[f"{name}_minor"] for name in ("overdrafts", "overrides", "reimbursements")]
+    assert parts_minor == [2 * 2 * 10_000, 2 * 50_000, 2 * 15_000]
+    assert report["exposure_minor"] == sum(parts_minor)
+    assert "EUR 300.00 for reimbursing their owners: EUR 150.00 per wristband" in " ".join(run(*options).stdout.split())
 
 
 def test_balance_is_only_a_what_if_option(example):
@@ -182,17 +185,17 @@ def test_balance_is_only_a_what_if_option(example):
 
 def test_ceiling_is_recommended_if_only_the_balance_bounds_the_loss(example):
     words = " ".join(run(example, "--balance", "25").stdout.split())
-    assert "Set an offline ceiling below EUR 25.00: EUR 12.50 limits the loss to EUR 4625.00, whatever" in words
-    assert figures(example, "--ceiling", "12.50")["exposure_minor"] == 462_500
+    assert "Set an offline ceiling below EUR 25.00: EUR 12.50 limits the loss to EUR 7350.00, whatever" in words
+    assert figures(example, "--ceiling", "12.50")["exposure_minor"] == 735_000
 
 
 def test_report_recommends_a_limit_if_none_is_set():
     result = run("--zone", "main=5")
     assert result.exit_code == 2
-    assert "Set the per-tap cap: with --per-tap-cap 50, 10 cloned wristbands could cost up to EUR 6000.00" in " ".join(
+    assert "Set the per-tap cap: with --per-tap-cap 50, 10 cloned wristbands could cost up to EUR 14000.00" in " ".join(
         result.stderr.split()
     )
-    assert figures("--zone", "main=5", "--per-tap-cap", "50")["exposure_minor"] == 600_000
+    assert figures("--zone", "main=5", "--per-tap-cap", "50")["exposure_minor"] == 1_400_000
 
 
 def test_plot_file_is_self_contained(example, tmp_path):

@@ -157,7 +157,7 @@ def test_copies_of_a_rich_wristband_take_the_default_worst_case_and_no_more(cap,
         for amount in [cap + 1, *[cap] * taps, *range(cap, 0, -1)]:
             took += spend(bar, copy, amount)
         stolen.append(took)
-    assert sum(stolen) - min(stolen) == compute_exposure(threat, zones=1, readers=parts).worst.exposure_minor
+    assert sum(stolen) == threat.overdrafts_minor(parts)
 
 
 @pytest.mark.proves("C2", "S1.9")
@@ -217,7 +217,7 @@ def test_report_uses_the_venues_limits_and_chips(tmp_path):
     result = CliRunner().invoke(venue, ["init", event, "--name", "Riverside", "--zone", "north", "--per-tap-cap", "50"])
     assert result.exit_code == 0, result.output
     report = figures("--venue", event, "--zone", "north=6")
-    assert (report["exposure_minor"], report["dominant"]) == (10 * 5 * 3 * 5000, "ceiling")
+    assert (report["exposure_minor"], report["dominant"]) == (10 * (6 * 3 + 10 + 3) * 5000, "ceiling")
     assert set(report["stolen"]["chips"]) == {"iso-dep", "ntag"}
     threat = CloneThreat(LIMITS, 2000, balance_minor=None, wristbands=1, noticed_s=600.0, pace_s=60.0)
     without = replace(STOLEN, chips=(ChipKind.ISO_DEP,))

@@ -62,7 +62,7 @@ def test_clone_limit_is_the_exposure_of_the_partitions_in_a_zone(neighbour, part
     site.beat(neighbour, 1, *([A] if partitions == 1 else []))
     (stop,) = stops(site, 5)
     threat = CloneThreat(site.config.limits, 5000, None, 1, noticed_s=0, pace_s=1, tills=int(neighbour is TILL))
-    assert stop.clone_limit_minor == threat.exposure_minor(partitions + 1) == expected_minor
+    assert stop.clone_limit_minor == threat.overdrafts_minor(partitions) == expected_minor
 
 
 def test_recent_heartbeat_from_a_courier_is_no_connection():
