@@ -96,7 +96,7 @@ def authorise(
         check_capacity(record, terms.currency)
         return record
     except NotEnoughBalance as error:
-        return _refusal_for(DeclineReason.NOT_ENOUGH_BALANCE, error)
+        return _with_shortfall(_refusal_for(DeclineReason.NOT_ENOUGH_BALANCE, error), presented, terms)
     except BalanceTooHigh as error:
         return _refusal_for(DeclineReason.BALANCE_TOO_HIGH, error)
     except CardWornOut as error:
@@ -238,6 +238,16 @@ def _totals_under_caps(
         if intent.card != presented.card:
             totals += tap_totals(signed_operation(intent.operation, device.roles), intent.amount_minor)
     return totals
+
+
+def _with_shortfall(refusal: TapRefusal, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal:
+    """Say so if the quoted balance is too low, as after a cancelled sale that had reached the chip."""
+    shortfall_minor = (presented.settlement.exact_minor() or 0) - presented.usable_minor
+    if shortfall_minor <= 0:
+        return refusal
+    advice = _("The wristband lacks {amount} until a till uses Sync balance.")
+    text = sentences(refusal.explanation, advice.format(amount=terms.currency.format(shortfall_minor)))
+    return replace(refusal, explanation=text, attendee=text)
 
 
 def _refusal_for(reason: DeclineReason, error: Exception, attendee: str = "") -> TapRefusal:

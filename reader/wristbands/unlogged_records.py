@@ -15,6 +15,7 @@ from mesh.payments.views.wristbands.adjustments import settled_records
 from mesh.payments.views.wristbands.balance import WristbandBalance, compute_balance
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, WriterProof
+from reader.card import record_of
 
 
 def is_unposted_write(cards: WristbandsView, card: bytes, digest: bytes) -> bool:
@@ -26,18 +27,24 @@ def is_unposted_write(cards: WristbandsView, card: bytes, digest: bytes) -> bool
 def unexplained_records(
     cards: WristbandsView, card: bytes, on_chip: Sequence[bytes], own_logs: Container[bytes]
 ) -> list[bytes]:
-    """Return the records to log among a wristband's current and previous one. Empty if a tap has the current one."""
+    """Return the records to log among a wristband's current and previous one."""
     account = cards.account(card)
     known = {record for txn in account.counted for record in (txn.consumed, txn.written)}
     by_hash = {record_hash(sealed)[:HASH_PREFIX_BYTES]: sealed for sealed in on_chip}
-    current = next(iter(by_hash))
+    current, aborted_writes = next(iter(by_hash)), cards.aborted_writes(card)
     if current in known:
-        return []
+        # Only the record that directly follows a cancelled write shows whether that one had reached the chip.
+        next_seqs = {decode_record(write.record).seq + 1 for write in aborted_writes}
+        by_hash = {digest: sealed for digest, sealed in by_hash.items() if record_of(sealed).seq in next_seqs}
+        if by_hash.keys() <= known:
+            return []
     # Another reader's sighting will not do: a cutoff may yet remove it.
     own = cards.sightings.records(card, lambda entry: cards.log_id(entry) in own_logs)
     known.update(record_hash(sealed)[:HASH_PREFIX_BYTES] for sealed in own)
     # An aborted write before a missing one is logged too. Otherwise its amount would be posted as a part of that gap.
-    if cards.given_up_by(current):
+    # So is an aborted debit, because its device may have made the same sale again, and be lost before it syncs that.
+    is_debit = any(write.change_minor < 0 and on_chip[0].startswith(write.record) for write in aborted_writes)
+    if cards.given_up_by(current) and not is_debit:
         known.update(filter(cards.given_up_by, by_hash))
     return [sealed for record, sealed in by_hash.items() if record not in known]
 

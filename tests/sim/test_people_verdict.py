@@ -14,7 +14,6 @@ from tests.simulators.people.money.table import DECLINED_REMAINDERS
 OWN_TILLS = "place_register#3 place_register@B#3"
 LOST_TOP_UP = f"{OWN_TILLS} top_up@B=40 partition top_up=50 lose"
 LOST_SALE = "top_up partition@C buy@C lose@C"
-CANCELLED_IN_A_GAP = "top_up=50 buy=5!ac partition@C buy@C=7 lose@C buy"
 TORN_RETURN_WITH_BEER = "top_up return_cups@C=50#32!ac"
 
 STORIES = {
@@ -31,12 +30,6 @@ STORIES = {
     "lost_return_looks_like_a_balance_sync": (
         "top_up partition@B return_cups@B=50#27 lose@B give_to_guest buy",
         {"balance_syncs": 10},
-        0,
-    ),
-    "cancelled_sale_is_charged_with_a_lost_one": (CANCELLED_IN_A_GAP, {"cancelled_taps": 12}, 0),
-    "cancelled_sale_is_charged_with_an_unsigned_lost_one": (
-        " ".join(f"Bob.{word}" for word in CANCELLED_IN_A_GAP.split()),
-        {"cancelled_taps": 12},
         0,
     ),
     "lost_sales_are_no_risk_beside_an_earlier_cancelled_one": (

@@ -126,7 +126,7 @@ class WristbandAccounts:
             transactions, postings = self.history(wristband)
             self._write(wristband, transactions, postings)
             self._index_if_replaced(wristband, transactions)
-            if wristband in checked or postings.account.conflicts:
+            if wristband in checked or postings.account.conflicts or self._checks.is_overdrawn(postings.account):
                 self._checks.update_decisions(
                     wristband,
                     transactions,

@@ -51,11 +51,7 @@ class LedgerCases:
         return WristbandSource(wristbands, devices or self.devices, wristbands.load_tap)
 
     def authors(self) -> DevicesView:
-        """Return the devices that have a log here."""
-        devices = DevicesView(self.root)
-        for genesis in self._geneses.values():
-            devices.add(genesis.certificate)
-        return devices
+        return self._logs.authors()
 
     @cached_property
     def devices(self) -> DevicesView:

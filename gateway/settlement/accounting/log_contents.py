@@ -83,6 +83,9 @@ def classify_entries(log: LedgerLog, entries: Iterable[tuple[int, bytes, int, by
         elif kind in PAYOUT_KINDS:
             if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
                 contents.payouts.append((seq, entry_id, kind, body))
+        elif kind == Kind.WRISTBAND_BLOCK:
+            if log.lane is Lane.CONTROL:
+                contents.manager_entries.append((seq, entry_id, kind, body))
         elif kind == Kind.APPROVAL_RELEASE:
             with suppress(InvalidEntry):
                 contents.releases.append(APPROVAL_RELEASE.read_valid(body, log.genesis, root))

@@ -10,6 +10,7 @@ from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Operation
+from mesh.payments.entries.aborted_write import AbortedWrite
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.payments.views.wristbands.account import WristbandAccount
@@ -68,6 +69,9 @@ class LedgerWristbands:
 
     def given_up_by(self, written: bytes) -> set[bytes]:
         return ledger.aborted_by(written, self._logs.contexts, self._ingest.aborts)
+
+    def aborted_writes(self, card: bytes) -> list[AbortedWrite]:
+        return self._ingest.aborted_writes.of(card)
 
     def is_tap_aborted(self, tap_id: bytes) -> bool:
         return ledger.is_tap_aborted(tap_id, self._logs.contexts, self._ingest.aborts)

@@ -63,6 +63,8 @@ def _is_listed(log: LogHistory, entry: HistoryEntry, *, has_money: bool) -> bool
     """Return False for entries that are committed with the next one, and so are no place for a cutoff."""
     if entry.kind in {Kind.GENESIS, Kind.GIVEAWAY, Kind.ADJUSTMENT, *SUPPLEMENT_KINDS, Kind.TICKET_LOAD, Kind.CLOSE}:
         return False
+    if entry.kind == Kind.ABORTED_WRITE:
+        return False
     if entry.kind == Kind.CARD_REFUND:
         return _is_refunded(entry)
     return log.is_money or not has_money or entry.kind == Kind.END

@@ -66,7 +66,11 @@ def parse_adjustment(entry: Entry, log: Log) -> Adjustment:
 
 
 def in_effect(
-    signed: list[Adjustment], taps: list[Tap], suspense: Collection[tuple[bytes, bytes]], aborted: Collection[bytes]
+    signed: list[Adjustment],
+    taps: list[Tap],
+    suspense: Collection[tuple[bytes, bytes]],
+    aborted: Collection[bytes],
+    rules: int,
 ) -> list[Adjustment]:
     """Select among one wristband's trusted adjustments, which must be sorted by entry id.
 
@@ -78,9 +82,11 @@ def in_effect(
         latest.setdefault((one.reason, one.subject), one)
     standing = []
     for one in latest.values():
-        written = (tap.written for tap in taps if tap.written.wristband == one.wristband)
+        written = [tap.written for tap in taps if tap.written.wristband == one.wristband]
         has_arrived = any(one.covers(name(record), seq(record)) for record in written)
         has_arrived |= is_unfinished(one) and any(tap.id == one.subject for tap in taps)
+        if rules >= 8 and one.gap and one.gap[0] == one.gap[1]:
+            has_arrived |= any(sha256(name(record)).digest()[:16] == one.subject for record in written)
         is_aborted = one.gap and one.gap[0] == one.gap[1] and one.subject in aborted
         has_left_suspense = one.reason == UNTRUSTED_TAP and (one.wristband, one.subject) not in suspense
         if not (has_arrived or is_aborted or has_left_suspense):

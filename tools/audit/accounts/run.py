@@ -226,7 +226,7 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
     taps_of = group_taps(taps)
     if rules >= 4:
         histories = build_histories(valid_taps, taps)
-        apply_adjustments(ledger, histories, claims, aborts)
+        apply_adjustments(ledger, histories, claims, aborts, rules)
         apply_claims(ledger, histories, claims)
         apply_payouts(ledger, logs, trusted, rules)
     else:
@@ -334,7 +334,9 @@ def apply_claims(ledger: Ledger, histories: dict[bytes, History], claims: Claims
             ledger.accounts["borne_by_venue"] += credit
 
 
-def apply_adjustments(ledger: Ledger, histories: dict[bytes, History], claims: Claims, aborts: Aborts) -> None:
+def apply_adjustments(
+    ledger: Ledger, histories: dict[bytes, History], claims: Claims, aborts: Aborts, rules: int
+) -> None:
     """Post the managers' adjustments that are in effect (rules 5)."""
     by_wristband, aborted = defaultdict(list), {record[:16] for record, keys in aborts.by_record.items() if keys}
     aborted |= {tap_id for (_, tap_id), entries in aborts.by_tap.items() if entries}
@@ -342,7 +344,9 @@ def apply_adjustments(ledger: Ledger, histories: dict[bytes, History], claims: C
         by_wristband[one.wristband].append(one)
     for wristband, signed in by_wristband.items():
         history, own = histories.get(wristband) or History(wristband, [], []), claims.of(wristband)
-        effective = adjustment_audit.in_effect(signed, list(history.stored.values()), ledger.in_suspense, aborted)
+        effective = adjustment_audit.in_effect(
+            signed, list(history.stored.values()), ledger.in_suspense, aborted, rules
+        )
         effective = adjustment_audit.forgive(effective, history, own.reimbursements, own.decisions)
         ledger.adjustments[wristband] = adjustment_audit.limit_refunds(effective, signed, history)
         for one in ledger.adjustments[wristband]:

@@ -4,20 +4,21 @@ An adjustment names one device, or none for the organiser. A gap whose amounts b
 two adjustments: sales at a reader and top-ups at a till, or sales at a bar and the organiser's deposits or tickets.
 """
 
-import hashlib
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation, Role
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.entries.transaction import MOVED_AWAY
+from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.adjusting.nights import TapNights
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
 from mesh.payments.views.adjusting.writers import GapWriters
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.unfinished_top_ups import listed_top_ups
+from mesh.payments.views.wristbands.adjustments import second_subject
 from mesh.payments.views.wristbands.gap_search import HistoryGap
 from mesh.payments.views.wristbands.gap_split import CountAs, GapSplit, split_gap, split_returns
 
@@ -62,8 +63,12 @@ class GapDrafter:
         if doubt is None and is_credit_unknown:
             doubt = Doubt.UNKNOWN_CREDIT
 
+        cancelled_minor = self._possibly_cancelled_minor(gap)
         for part in self._draft_parts(gap, device, doubt, split, is_ticket=is_ticket):
-            draft = part.draft
+            debits_minor = max(0, part.draft.sales_minor) + max(0, -part.draft.top_ups_minor)
+            forgiven_minor = min(cancelled_minor, debits_minor)
+            cancelled_minor -= forgiven_minor
+            draft = replace(part.draft, wristband_minor=part.draft.wristband_minor + forgiven_minor)
             if is_ticket and draft.top_ups_minor:
                 draft = replace(draft, serial=None)  # The ticket shop took that money, and no till did.
             yield replace(
@@ -74,8 +79,41 @@ class GapDrafter:
                 is_estimate=is_credit_unknown or gap.is_estimate,
                 is_split_guessed=split.is_guess,
                 suspects=self._writers.find_suspects(gap),
-                missing_parent=gap.record.parent if gap.writes > 1 else b"",
+                cancelled_minor=forgiven_minor,
             )
+
+    def draft_repeat(self, gap: HistoryGap) -> UnpostedTaps | None:
+        """Pay for a cancelled sale that a lost device may have made again, which writes the very same record.
+
+        The guest is not charged, since the record may as well be that of the cancelled sale.
+        """
+        if not (gap.is_cancelled and gap.is_change_exact and self._rules.pays_repeated_sales):
+            return None
+        aborting_keys = self._views.cards.given_up_by(gap.record.hash)
+        device = next((lost for lost in self._writers.lost_devices() if lost.log_key in aborting_keys), None)
+        if device is None or self._has_logged_since(device, gap):
+            return None
+        sales_minor = self._split(gap, device, credited_minor=0).sales_minor
+        if sales_minor <= 0:
+            return None
+        draft = self._draft(gap, device, sales_minor=sales_minor)
+        draft = replace(draft, subject=second_subject(gap.record.hash), wristband_minor=0)
+        return UnpostedTaps(draft, device, doubt=None, purchases_minor=-sales_minor, cancelled_minor=sales_minor)
+
+    def _has_logged_since(self, device: DeviceCertificate, gap: HistoryGap) -> bool:
+        """Return True if a device's known payments reach the time at which the wristband moved on from a gap."""
+        cards = self._views.cards
+        later = (txn for txn, written in cards.taps(gap.card) if decode_record(written).seq > gap.record.seq)
+        last_ms = self._views.open_bars.last_payment_ms(device.serial)
+        return any(cards.time_ms(gap.card, txn) <= last_ms for txn in later if txn.operation != MOVED_AWAY)
+
+    def _possibly_cancelled_minor(self, gap: HistoryGap) -> int:
+        if gap.is_disputed:  # The guest pays nothing anyway.
+            return 0
+        # An earlier release's abort states no amount, so it may explain the whole fall of the balance.
+        if gap.writes > 1 and not gap.cancelled_minor and self._views.cards.is_parent_aborted(gap.record.parent):
+            return max(0, -gap.change_minor)
+        return gap.cancelled_minor
 
     def _may_be_cashless(self, gap: HistoryGap) -> bool:
         """Return True if a credit in this gap may be a replacement or a ticket's. Records do not tell."""
@@ -156,7 +194,7 @@ class GapDrafter:
         if doubt is None and split.is_guess:
             doubt = Doubt.UNKNOWN_OPERATION
         first, second = self._draft_for_one_device(gap, device, split, is_ticket=is_ticket)
-        second = replace(second, subject=_second_subject(gap))
+        second = replace(second, subject=second_subject(gap.record.hash))
         # If only purchases are accepted, they count as far as they lowered the balance. Of sales of 30.00 beside a
         # top-up of 20.00, that is 10.00.
         balance_fall_minor = second.wristband_minor - gap.change_minor
@@ -210,7 +248,7 @@ class GapDrafter:
             return self._draft(gap, device, sales_minor=sales_minor, top_ups_minor=top_ups_minor)
         other_device = self._writers.choose_other_device(role)
         draft = self._draft(gap, other_device, sales_minor=sales_minor, top_ups_minor=top_ups_minor)
-        return replace(draft, subject=_second_subject(gap))
+        return replace(draft, subject=second_subject(gap.record.hash))
 
     def _draft(
         self, gap: HistoryGap, device: DeviceCertificate | None, *, sales_minor: int = 0, top_ups_minor: int = 0
@@ -235,8 +273,3 @@ class GapDrafter:
 def _roles_of(device: DeviceCertificate | None) -> Collection[Role]:
     """Return a device's roles. An unknown device may be both a reader and a till."""
     return SELLING if device is None else device.roles
-
-
-def _second_subject(gap: HistoryGap) -> bytes:
-    """Return the subject of a gap's second adjustment. With the first one's, only one of them would count."""
-    return hashlib.sha256(gap.record.hash).digest()[:HASH_PREFIX_BYTES]

@@ -54,8 +54,8 @@ class UnpostedTaps:
     """A credit that the draft leaves out, because it looks like a balance sync."""
     may_be_payout: bool = False
     """True if the draft has sales that may be the payout of an account which had less than its chip."""
-    missing_parent: bytes = b""
-    """For a gap of several writes, its last record's `parent`, which identifies the write before."""
+    cancelled_minor: int = 0
+    """The debits that the venue bears instead of the guest, because they may have been cancelled."""
 
     @property
     def nights(self) -> range:
@@ -93,7 +93,8 @@ class UnpostedTaps:
         adjustment = replace(self.draft, wristband_minor=0, sales_minor=0, top_ups_minor=0)
         if verdict is Verdict.SALES_ONLY:
             if self.draft.wristband_minor:  # The draft of a disputed gap debits nothing, and no verdict changes that.
-                adjustment = replace(adjustment, wristband_minor=self.purchases_minor)
+                forgiven_minor = min(self.cancelled_minor, max(0, -self.purchases_minor))
+                adjustment = replace(adjustment, wristband_minor=self.purchases_minor + forgiven_minor)
             if self.draft.gap is not None:  # The bar's side of an untrusted tap is already posted.
                 adjustment = replace(adjustment, sales_minor=-self.purchases_minor)
         return adjustment

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
-from mesh.core.kinds import SELLING
+from mesh.core.kinds import SELLING, Lane
 from mesh.core.tables import Table, Tables
 from mesh.payments.entries.fields import TIME_MS
 
@@ -71,6 +71,11 @@ class OpenBarsView:
     def stamps(self) -> list[tuple[int, int]]:
         """Return each selling device's serial and newest timestamp."""
         return [(serial, max(log.last_ms for log in logs.values())) for serial, logs in self._logs.items()]
+
+    def last_payment_ms(self, serial: int) -> int:
+        """Return the time of a device's newest known money entry by its own clock, or 0."""
+        logs = self._logs.get(serial, {}).values()
+        return max((log.last_ms for log in logs if log.genesis.lane is Lane.MONEY), default=0)
 
     def open_bars(self, devices: Iterable[DeviceCertificate], closed: Container[int]) -> list[OpenBar]:
         """Return the selling devices whose serials are not in `closed`, longest silent first."""

@@ -69,11 +69,11 @@ def apply_rules(
             account = link(corroborated)
     if payouts:
         account = replace(account, balance_minor=account.balance_minor - paid_out_minor(payouts), payouts=payouts)
+    account = replace(account, rules=rules)
     if adjustments := list(signed_adjustments(claims)):
         aborted = set(filter(aborts.has_tap, account.uncounted))
         in_suspense = suspense_transactions(account, aborted)
         account = apply_adjustments(account, adjustments, in_suspense, read, aborts.has_record, aborts.has_tap_id)
-    account = replace(account, rules=rules)
     if claims:
         return apply_reimbursements(account, claims)
     return account

@@ -15,7 +15,8 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
-from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formats.tap_labels import VOIDED_DEPOSITS
 from mesh.payments.views.wristbands.account import SignedAdjustment, WristbandAccount
 from mesh.payments.views.wristbands.claims import signed_adjustments
@@ -55,7 +56,10 @@ def apply_adjustments(
         if body.gap == UNFINISHED_TOP_UP:
             return is_tap_aborted(body.subject) or any(txn.tap_id == body.subject for txn in writes)
         if body.gap.first_seq == body.gap.last_seq:
-            return is_given_up(body.subject) or any(txn.written == body.subject for txn in writes)
+            arrived = {txn.written for txn in writes}
+            if rules_of(account.rules).pays_repeated_sales:
+                arrived |= set(map(second_subject, arrived))
+            return is_given_up(body.subject) or body.subject in arrived
         return any(body.covers(txn.written, read(txn).seq + 1) for txn in writes)
 
     current = [signed for signed in latest_adjustments(adjustments) if not has_lapsed(signed.body)]
@@ -63,6 +67,11 @@ def apply_adjustments(
     effective = limit_refunds(account, _without_lapsed_deposits(effective))
     balance_minor = account.balance_minor + _net_minor(effective)
     return replace(account, balance_minor=balance_minor, adjustments=effective)
+
+
+def second_subject(record: bytes) -> bytes:
+    """Return the subject of a further adjustment for the gap that a record with this hash prefix ends."""
+    return hashlib.sha256(record).digest()[:HASH_PREFIX_BYTES]
 
 
 def _without_lapsed_deposits(effective: Collection[SignedAdjustment]) -> list[SignedAdjustment]:

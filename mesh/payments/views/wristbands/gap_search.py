@@ -13,6 +13,7 @@ from mesh.payments.entries.manager_adjustment import GapExtent, Reason
 from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, is_writer, key_id
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.views.wristbands.aborted_writes import find_on_chip, possibly_cancelled_minor
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import settled_records
 from mesh.payments.views.wristbands.disputes import disputes_missing_writes
@@ -54,6 +55,8 @@ class HistoryGap:
     is_filled: bool
     posted_minor: int
     """What adjustments for writes within the gap have added to the account."""
+    cancelled_minor: int = 0
+    """The debits among these writes that may have been cancelled."""
 
     @property
     def data(self) -> bytes:
@@ -95,8 +98,8 @@ class _Coverage(NamedTuple):
 
 
 def find_gaps(cards: Wristbands, card: bytes, witnesses: Collection[WitnessedRecord]) -> list[HistoryGap]:
-    """Return the gaps that are not filled, oldest first."""
-    return [gap for gap in search_history(cards, card, witnesses) if not gap.is_filled]
+    """Return the gaps that these witnesses end and that are not filled, oldest first."""
+    return [gap for gap in search_history(cards, card, witnesses) if not gap.is_filled and gap.witness in witnesses]
 
 
 def search_history(
@@ -115,6 +118,12 @@ def search_history(
     # Records are keyed by their 42 bytes. One that an untrusted tap wrote can be both logged and the end of a gap.
     logged = {data: known_record(decode_record(data)) for txn, data in taps if txn.operation != MOVED_AWAY}
     ends = {data: _record_of(best[data]) for data in best.keys() - trusted}
+    aborted_writes = cards.aborted_writes(card)
+    # An aborted write that the chip provably had is a gap of its own, so that no other gap includes its amount.
+    for data in find_on_chip(aborted_writes, [*logged.values(), *ends.values()]):
+        best[data] = WitnessedRecord(data, None, WriterProof.MAC)
+        ends[data] = _record_of(best[data])
+        valid.append(best[data])
     records = logged | ends
     corroborated_data = trusted | {witness.sealed[:RECORD_BYTES] for witness in valid}
     if not trusted_only:
@@ -154,6 +163,7 @@ def search_history(
             is_disputed=record.hash in disputed or (disputes_all and not is_signed_credit),
             is_filled=_is_filled(location.extent, coverage.open_seq, is_aborted=is_aborted),
             posted_minor=coverage.posted_minor,
+            cancelled_minor=possibly_cancelled_minor(aborted_writes, location.start, record),
         )
 
 

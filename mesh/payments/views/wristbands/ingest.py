@@ -19,6 +19,7 @@ from mesh.payments.entries.tap_body import TapValues, decode_abort, decode_tap, 
 from mesh.payments.entries.tap_validation import TapRejection, TapValidation, VoidOrReissue, validate_taps
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.views.wristbands.aborted_writes import AbortedWritesView
 from mesh.payments.views.wristbands.account import ReimbursementClaim
 from mesh.payments.views.wristbands.opened_logs import OpenedLog
 from mesh.payments.views.wristbands.packed_transactions import (
@@ -43,9 +44,13 @@ type TapListener = Callable[[bytes, Sequence[bytes], Sequence[TapValues | None],
 
 class WristbandIngest:
     def __init__(
-        self, state: WristbandState, logs: Mapping[int, OpenedLog], intern: Callable[[bytes], bytes] | None
+        self,
+        state: WristbandState,
+        aborted_writes: AbortedWritesView,
+        logs: Mapping[int, OpenedLog],
+        intern: Callable[[bytes], bytes] | None,
     ) -> None:
-        self._state, self._logs, self._intern = state, logs, intern
+        self._state, self._aborted_writes, self._logs, self._intern = state, aborted_writes, logs, intern
 
     def fold(
         self, number: int, batch: EntryBatch, listener: TapListener | None, *, recheck_tapped: bool
@@ -82,6 +87,9 @@ class WristbandIngest:
                 ref = EntryPosition(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES])
                 with suppress(PeerError):
                     self._state.aborted_credits.edit(decode_aborted_credit(fields[BODY]), dict)[ref] = None
+            elif fields[KIND] == Kind.ABORTED_WRITE:
+                ref = EntryPosition(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES])
+                self._aborted_writes.add(fields[BODY], ref)
             elif fields[KIND] == _REIMBURSEMENT:
                 self._fold_reimbursement(number, fields, identifier)
         return to_check

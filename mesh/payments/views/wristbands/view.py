@@ -19,6 +19,7 @@ from mesh.core.kinds import SELLING, Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.errors import PeerError
+from mesh.payments.entries.aborted_write import AbortedWrite
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.sighting import decode_sighting, logs_sightings
 from mesh.payments.entries.tap_validation import TapRejection
@@ -26,6 +27,7 @@ from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Tra
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, record_hash
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formats.tap_labels import ALLOWANCE
+from mesh.payments.views.wristbands.aborted_writes import AbortedWritesView
 from mesh.payments.views.wristbands.account import (
     ConflictBranches,
     SignedAdjustment,
@@ -104,7 +106,9 @@ class WristbandsView:
         tables = tables or Tables()
         self._state = WristbandState(tables)
         self._logs = OpenedLogs(self._state, self.trust, None if sharing is None else sharing.numbers)
-        self._ingest = WristbandIngest(self._state, self._logs.by_number, None if sharing is None else sharing.one)
+        self._aborted_writes = AbortedWritesView(tables, self._counts_aborted_write)
+        intern = None if sharing is None else sharing.one
+        self._ingest = WristbandIngest(self._state, self._aborted_writes, self._logs.by_number, intern)
         self.payouts = PayoutsView(tables, lambda entry: not self._logs.is_untrusted(entry), lambda: self.rules())  # noqa: PLW0108
         self.sightings = SightingsView(tables, self._counts_sighting)
         self._pool = sharing
@@ -191,6 +195,10 @@ class WristbandsView:
     def _counts_sighting(self, entry: EntryPosition) -> bool:
         roles = self._logs.by_number[entry.log].author.selling_roles
         return logs_sightings(roles, self.rules()) and not self._logs.is_untrusted(entry)
+
+    def _counts_aborted_write(self, entry: EntryPosition, written: bytes) -> bool:
+        is_aborted_by_author = self._logs.by_number[entry.log].author.log_key in self.given_up_by(written)
+        return is_aborted_by_author and not self._logs.is_untrusted(entry)
 
     def _newly_conflicted(self, cards: Iterable[bytes]) -> list[bytes]:
         return [card for card in dict.fromkeys(cards) if self._note_new_conflicts(card)]
@@ -512,6 +520,10 @@ class WristbandsView:
         return frozenset(
             self._logs.by_number[abort.log].author.log_key for abort in aborts if not self._logs.is_untrusted(abort)
         )
+
+    def aborted_writes(self, card: bytes) -> list[AbortedWrite]:
+        """Return the torn taps of a wristband that trusted devices have aborted. Any of them may be on a chip."""
+        return self._aborted_writes.of(card)
 
     def aborting_keys(self, written: bytes) -> set[bytes]:
         """Like :meth:`given_up_by`, but include untrusted aborts."""

@@ -23,6 +23,7 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.payments.formats.online_check import CheckVerdict
 from mesh.payments.views.wristbands.losses import LossReason
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.witnesses import WristbandSource
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import VENUE, uploads
 from tests.support.histories.payouts import PayoutScene
@@ -121,11 +122,13 @@ def test_online_checks_approve_nothing_that_was_or_may_have_been_paid_out():
     scene.pay(scene.guest, by=scene.deputy)
     cards, card = scene.replica().views.cards, scene.guest.card
     record = record_hash(scene.guest.sealed[:RECORD_BYTES])
-    assert decide_check(record, 8000, cards.account(card), has_gaps=True) == decide_reissue(cards, card, 0) == nothing
+    assert decide_check(record, 8000, cards.account(card), has_gaps=True) == nothing
+    assert decide_reissue(WristbandSource(cards, scene.replica().views.devices), card, 0) == nothing
     outdated = decide_check(record, 8000, cards.account(card), has_gaps=True, refusal=CheckVerdict.SPENT)
     assert outdated == CheckDecision(CheckVerdict.SPENT), "ALLOWED with nothing would grant a credit"
     scene.revoke_deputy(0)
-    assert decide_reissue(scene.replica().views.cards, card, 0) == nothing
+    views = scene.replica().views
+    assert decide_reissue(WristbandSource(views.cards, views.devices), card, 0) == nothing
 
 
 @pytest.fixture
