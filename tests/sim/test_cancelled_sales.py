@@ -16,7 +16,7 @@ STORIES = {
     "two_lost_sales": (f"{ON_CHIP} buy@C=7 buy@C=2 lose@C buy", 9, 9),
     "two_cancelled_sales": ("top_up=50 buy=5!ac buy=4!ac partition@C buy@C=7 lose@C buy", 7, 7),
     "cancelled_sale_never_reached_the_chip": (f"{NOT_ON_CHIP} buy@C=7 buy@C=2 buy@C=3 lose@C buy", 12, 12),
-    "lost_device_went_on_selling": ("top_up Bob.top_up buy@C=2!ac buy Bob.buy@C lose@C", 0, 0),
+    "lost_device_went_on_selling": ("top_up=50 Bob.top_up buy@C=2!ac buy Bob.buy@C lose@C", 0, 0),
     # Each of these pairs leaves the same evidence, so the venue bears the cancelled sale in both.
     "three_lost_sales_follow_the_cancelled_one": (f"{ON_CHIP} buy@C=7 buy@C=2 buy@C=3 lose@C buy", 12, 17),
     "four_lost_sales_take_its_place": (f"{NOT_ON_CHIP} buy@C=5 buy@C=7 buy@C=2 buy@C=3 lose@C buy", 12, 17),
