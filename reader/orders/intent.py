@@ -8,6 +8,7 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Operation, Role
 from mesh.errors import StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, INTENT_BYTES_MAX
+from mesh.payments.entries.aborted_write import AbortedWrite
 from mesh.payments.entries.adjustment import Adjustment, CreditReason, decode_adjustment
 from mesh.payments.entries.end import UnfinishedTap
 from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
@@ -297,6 +298,10 @@ class Intent:
         is_first_top_up = self.operation is Operation.TOP_UP and not self.witness
         operation = Operation.ISSUE if is_first_top_up else self.operation
         return UnfinishedTap(self.tap_id, operation, self.amount_minor, self.card)
+
+    def aborted_write(self) -> AbortedWrite:
+        change_minor = self.amount_minor if self.operation in CREDITS else -self.amount_minor
+        return AbortedWrite(self.written[:RECORD_BYTES], change_minor)
 
     def abort_body(self) -> bytes:
         return AbortBody(self.tap_id, record_hash(self.written)).encode()

@@ -108,7 +108,7 @@ def _has_green_light(intent: Intent) -> bool:
 
 
 def abort_transaction(intent: Intent, saved: SavedOrder | None = None) -> JournalTransaction:
-    entries = [EntryDraft(Lane.MONEY, Kind.ABORT, intent.abort_body())]
+    entries = _torn_abort_drafts(intent)
     if intent.operation in CREDITS and intent.amount_minor:
         entries.append(EntryDraft(Lane.MONEY, Kind.ABORTED_CREDIT, encode_aborted_credit(intent.card)))
     rows = ((intent.tap_id, None), *_order_row(saved, partial_after_abort(saved, intent)))
@@ -152,7 +152,14 @@ def _drafts(kind: Kind, body: bytes, supplement: Supplement | None) -> list[Entr
 
 def _abort_drafts(payments: Sequence[OrderPayment], torn_voids: Sequence[Intent]) -> list[EntryDraft]:
     bodies = [AbortBody(payment.reference, payment.written_hash).encode() for payment in payments]
-    return [EntryDraft(Lane.MONEY, Kind.ABORT, body) for body in [*bodies, *(void.abort_body() for void in torn_voids)]]
+    of_voids = (draft for void in torn_voids for draft in _torn_abort_drafts(void))
+    return [*(EntryDraft(Lane.MONEY, Kind.ABORT, body) for body in bodies), *of_voids]
+
+
+def _torn_abort_drafts(intent: Intent) -> list[EntryDraft]:
+    """No TAP entry has a torn tap's record, so it precedes the abort: whoever has that then has both."""
+    write = EntryDraft(Lane.MONEY, Kind.ABORTED_WRITE, intent.aborted_write().encode())
+    return [write, EntryDraft(Lane.MONEY, Kind.ABORT, intent.abort_body())]
 
 
 def _order_row(before: SavedOrder | None, after: SavedOrder | None) -> tuple[tuple[bytes, bytes | None], ...]:
@@ -220,12 +227,6 @@ class Checkout:
         if isinstance(event, Pay) and event.method is PaymentMethod.CARD and self._ask_about_card_refund(()):
             return
         self.machine, effects = handle(before, event, self.context())
-        is_outdated = (
-            isinstance(event, events.WristbandRead) and event.presented.settlement.presumed_verdict is not None
-        )
-        if is_outdated and any(isinstance(effect, events.RequestOnlineCheck) for effect in effects):
-            # A request names only a hash, as does an abort. The ledger needs the record itself before it decides.
-            self._log_sightings(is_outdated=True)
         self.pending += effects
         self._release_abandoned_approvals()
         self.on_step(before, event)
@@ -338,8 +339,8 @@ class Checkout:
     def _is_unposted_write(self, intent: Intent) -> bool:
         return self._venue.is_unposted_write(intent.card, record_hash(intent.written)) and not self._storage_obstacle()
 
-    def _log_sightings(self, *, is_outdated: bool = False) -> None:
-        """Log the unexplained records last read. An outdated one is logged even if an abort explains it."""
+    def _log_sightings(self) -> None:
+        """Log the unexplained records last read."""
         read, self._last_read = self._last_read, None
         if read is None or self._sightings_logged >= SIGHTINGS_LOGGED_MAX:
             return
@@ -349,8 +350,6 @@ class Checkout:
             return
         torn_top_ups = {intent.card for intent in self.machine.torn_intents if intent.operation is Operation.TOP_UP}
         records = self._venue.unexplained_records(card, on_chip, self._identity.roles, is_torn=card in torn_top_ups)
-        if is_outdated and on_chip[0] not in records:
-            records = [on_chip[0], *records]
         if records and not self._storage_obstacle():
             self._sightings_logged += len(records)
             self.pending.append(events.LogSightings(tuple(records)))

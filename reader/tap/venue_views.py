@@ -183,6 +183,7 @@ class VenueViews:
             account_minor=account_minor,
             unsettled_in_record_minor=partial(unsettled_in_record_minor, cards, record, is_settled),
             is_blocked_elsewhere=self._is_blocked_elsewhere(card),
+            is_overdrawn_elsewhere=self._is_metered and self._announced_verdict(card) is CheckVerdict.OVERDRAWN,
             presumed_verdict=self._presumed_verdict(card, record.seq, digest),
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
             exact_minor=lambda: balance_at_reader(cards, record).exact_minor,
@@ -223,9 +224,11 @@ class VenueViews:
 
         Acknowledgements can arrive without the other copy's taps, through this zone's own uplink or a full phone.
         """
+        return self._announced_verdict(card) is CheckVerdict.HELD and not self._views.cards.account(card).conflicts
+
+    def _announced_verdict(self, card: bytes) -> CheckVerdict | None:
         notice = self._views.checks.answer(card, WHOLE_WRISTBAND)
-        is_announced = notice is not None and notice.verdict is CheckVerdict.HELD
-        return is_announced and not self._views.cards.account(card).conflicts
+        return None if notice is None else notice.verdict
 
     def _count_recent_taps(self, card: bytes, record: WristbandRecord) -> int:
         terms, now_us = self.terms(), self._now_us()

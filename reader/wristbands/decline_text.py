@@ -104,7 +104,7 @@ _CEILINGS: Final[Mapping[Operation, str]] = {
 
 
 _VERDICTS: Final[Mapping[CheckVerdict, str]] = {
-    CheckVerdict.HELD: _("This wristband was copied or replaced, and is blocked."),
+    CheckVerdict.HELD: _("This wristband was lost, copied or replaced, and is blocked."),
     CheckVerdict.SPENT: _("This wristband is out of date and may be a copy."),
     CheckVerdict.OVERDRAWN: _("This wristband's account is overdrawn."),
     CheckVerdict.NOT_COUNTED: _("This wristband's last transaction is not valid."),

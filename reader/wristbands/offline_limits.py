@@ -88,6 +88,8 @@ class SettlementStatus:
     """True if the record shows more than the account, and a copy may be the cause."""
     is_blocked_elsewhere: bool = False
     """True if the service has announced a double spend that is unknown here. Every debit then needs a check."""
+    is_overdrawn_elsewhere: bool = False
+    """True if the service has announced an overdraft that this device cannot see. The same applies."""
     presumed_verdict: CheckVerdict | None = None
     """SPENT or HELD if a standing update says that the record is outdated. Every tap then needs a check."""
     approval: Approval | None = None
@@ -185,6 +187,8 @@ def _exceeded_account_limit(
     """Return the first limit that a debit would exceed together with the account's unsettled debits."""
     if settlement.is_blocked_elsewhere:
         return Doubt.BLOCKED
+    if settlement.is_overdrawn_elsewhere:
+        return Doubt.BALANCE
     if settlement.unsettled_minor + amount_minor > limits.ceiling_minor:
         return Limit.CEILING
     if settlement.unsettled_taps + 1 > limits.taps_max:

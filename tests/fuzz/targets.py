@@ -53,6 +53,7 @@ from mesh.errors import PeerError
 from mesh.limits import FRAME_BYTES_MAX
 from mesh.payments.entries import bank_payout, trader
 from mesh.payments.entries.aborted_credit import decode_aborted_credit, encode_aborted_credit
+from mesh.payments.entries.aborted_write import AbortedWrite, decode_aborted_write
 from mesh.payments.entries.adjustment import Adjustment, decode_adjustment
 from mesh.payments.entries.allowance_notice import NOTICE_BODY, decode_allowance_notice
 from mesh.payments.entries.backend import (
@@ -383,6 +384,11 @@ PLAIN: Final = {
         lambda data: encode_aborted_credit(decode_aborted_credit(data)),
         (encode_aborted_credit(bytes(8)),),
         bytes_max=32,
+    ),
+    "aborted write": Target(
+        lambda data: decode_aborted_write(data) and data,  # It ignores further fields.
+        (AbortedWrite(WORLD.band.sealed[:42], -500).encode(),),
+        bytes_max=64,
     ),
     "adjustment": Target(
         lambda data: decode_adjustment(data).encode(),

@@ -3,7 +3,7 @@
 | Condition | Verdict |
 |---|---|
 | a double spend blocks the wristband, or its account was also reissued to another | HELD (blocked) |
-| a manager rejected this record or its parent | HELD |
+| the office blocked it as lost, or a manager rejected this record or its parent | HELD |
 | the record is outdated: a tap or a link consumed it, another branch has passed it, or it was replaced | SPENT |
 | the balance was paid to a bank account or donated | ALLOWED, but nothing |
 | no known tap wrote the record | undecided: its entry has not arrived |
@@ -35,8 +35,8 @@ from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import settled_records
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.payouts import paid_out_minor
-from mesh.payments.views.wristbands.statement import account_statement
-from mesh.payments.views.wristbands.witnesses import Wristbands
+from mesh.payments.views.wristbands.statement import account_statement, wristband_statement
+from mesh.payments.views.wristbands.witnesses import WristbandSource
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,9 +164,11 @@ def _allow_unreserved(balance_minor: int, reserved_minor: int, *, cap_minor: int
     return CheckDecision(CheckVerdict.ALLOWED, max(0, min(unreserved_minor, cap_minor)))
 
 
-def decide_reissue(cards: Wristbands, card: bytes, reserved_minor: int) -> CheckDecision:
+def decide_reissue(source: WristbandSource, card: bytes, reserved_minor: int) -> CheckDecision:
     """Decide how much of an account a till may move to a new wristband (spec/money.md, "Balances")."""
-    movable_minor = account_statement(cards, card, ()).movable_minor
+    posted = account_statement(source.cards, card, ())
+    # Records without entries prove what was spent. A top-up that only they show may yet be aborted.
+    movable_minor = min(posted.movable_minor, wristband_statement(source, card).movable_minor)
     return _allow_unreserved(movable_minor, reserved_minor, cap_minor=AMOUNT_MINOR_MAX)
 
 

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
-from gateway.settlement.accounting.ledger import AbortIndex, AbortRow, signed_sales_minor
+from gateway.settlement.accounting.ledger import AbortIndex, AbortRow, aborted_by, signed_sales_minor
 from gateway.settlement.accounting.log_contents import LogContents, classify_batch, classify_entries
 from gateway.settlement.accounting.logs import BranchHead, LedgerLog, LedgerLogs
 from gateway.settlement.accounting.online_checks import OnlineCheckTable
@@ -47,6 +47,7 @@ from mesh.payments.entries.sighting import logs_sightings
 from mesh.payments.entries.tap_body import AbortBody, decode_abort
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.payments.views.quota_text import quota_problem
+from mesh.payments.views.wristbands.aborted_writes import AbortedWritesView
 from mesh.payments.views.wristbands.account import ReimbursementClaim
 from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS, has_adjustment, signed_adjustments
@@ -91,6 +92,9 @@ class LedgerIngest:
         rows.prefetch_entries((abort.log, abort.seq, abort.seq) for abort in aborts)
         for abort in aborts:
             self.aborts.add(decode_abort(logs.body(abort.log, abort.seq, abort.entry_id)), abort)
+        self._aborted_writes = AbortedWritesView(Tables(), self._counts_aborted_write)
+        self._unread_aborts = list(aborts)
+        """Those whose preceding entries are not in `_aborted_writes` yet."""
         self._claims: defaultdict[bytes, list[ReimbursementClaim]] = defaultdict(list)
         self._abortable: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """The wristbands whose claims an abort can affect, by their entry id or by the record that ends a gap."""
@@ -135,6 +139,23 @@ class LedgerIngest:
         log = self._logs.contexts[entry.log]
         is_recognised = logs_sightings(log.author.selling_roles, self._logs.rules_version())
         return is_recognised and not log.is_contested(entry.seq, entry.entry_id)
+
+    @property
+    def aborted_writes(self) -> AbortedWritesView:
+        """The records of torn taps, each of which directly precedes its abort. They too are loaded when needed."""
+        self._rows.prefetch_entries((abort.log, abort.seq - 1, abort.seq - 1) for abort in self._unread_aborts)
+        for abort in self._unread_aborts:
+            for entry_id, data in self._rows.entries(abort.log, abort.seq - 1, abort.seq - 1):
+                if (entry := decode_entry(data)).kind == Kind.ABORTED_WRITE:
+                    position = EntryPosition(abort.log, entry.seq, entry_id[:HASH_PREFIX_BYTES])
+                    self._aborted_writes.add(entry.body, position)
+        self._unread_aborts.clear()
+        return self._aborted_writes
+
+    def _counts_aborted_write(self, entry: EntryPosition, written: bytes) -> bool:
+        log = self._logs.contexts[entry.log]
+        is_aborted_by_author = log.author.log_key in aborted_by(written, self._logs.contexts, self.aborts)
+        return is_aborted_by_author and not log.is_contested(entry.seq, entry.entry_id)
 
     def load_decisions(self) -> None:
         """Read the managers' decisions and payouts once, and have the next upload recompute the decided wristbands.
@@ -301,6 +322,7 @@ class LedgerIngest:
             row = AbortRow(abort.tap_id, log.number, seq, entry_id)
             self._rows.keep(row)
             self.aborts.add(abort, row)
+            self._unread_aborts.append(row)
             self._invalidate_aborted(log, abort)
         for wristband, claim in contents.claims:
             self._add_claim(wristband, claim)

@@ -30,11 +30,13 @@ from mesh.payments.views.config.document import VenueConfigView
 from mesh.payments.views.lists.catalogue import CatalogueView
 from mesh.payments.views.lists.staff import StaffView
 from mesh.payments.views.lists.stock import StockView
+from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.blocks import BlocksView
 from mesh.payments.views.wristbands.uncorroborated import corroborated_history
 from mesh.replication.trust import TrustView
 
-MANAGER_KINDS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK})
+MANAGER_KINDS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK, Kind.WRISTBAND_BLOCK})
 """The entry kinds that managers publish. They are rare, so the ledger rereads them at every start."""
 
 
@@ -105,6 +107,7 @@ class LedgerLogs:
         """The venue configuration."""
         self.catalogue = CatalogueView(decode_catalogue, self.trust)
         self.stock = StockView(self.trust)
+        self.blocks = BlocksView(self.trust)
         self.by_id: dict[bytes, LedgerLog] = {}
         self.contexts: dict[int, LogContext] = {}
         self.changes = 0
@@ -140,6 +143,13 @@ class LedgerLogs:
             staff.fold(log.log_id, entry.seq, entry.id, log.certificate.roles, entry.body)
         return staff
 
+    def authors(self) -> DevicesView:
+        """Return the devices that have a log here."""
+        devices = DevicesView(self.root)
+        for log in self.by_id.values():
+            devices.add(log.certificate)
+        return devices
+
     def manager_entries(self, kinds: Collection[int]) -> Iterator[tuple[LedgerLog, Entry]]:
         """Yield the stored entries of these kinds in the managers' control logs."""
         logs = [
@@ -170,6 +180,8 @@ class LedgerLogs:
                 self.catalogue.fold(*entry)
             case Kind.STOCK:
                 self.stock.fold(*entry)
+            case Kind.WRISTBAND_BLOCK:
+                self.blocks.fold(*entry)
             case _:
                 pass
 

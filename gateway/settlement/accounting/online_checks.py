@@ -45,7 +45,7 @@ from mesh.payments.views.settlement.approvals import is_used
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.record_checks import outdated_verdict
-from mesh.payments.views.wristbands.witnesses import Wristbands
+from mesh.payments.views.wristbands.witnesses import Wristbands, WristbandSource
 
 
 class OnlineCheckTable:
@@ -190,7 +190,8 @@ class OnlineCheckTable:
                 continue
             decision: CheckDecision | None
             if row.approval is not None and row.approval.is_reissue:
-                decision = decide_reissue(cards, wristband, reserved_minor)
+                source = WristbandSource(cards, self._logs.authors(), self._logs.tap)
+                decision = decide_reissue(source, wristband, reserved_minor)
             else:
                 is_record_aborted = is_aborted(row.record_hash[:HASH_PREFIX_BYTES])
                 outdated = self._outdated_verdict(row, account, cards, is_aborted=is_record_aborted)
@@ -211,9 +212,13 @@ class OnlineCheckTable:
     def _outdated_verdict(
         self, row: CheckRow, account: WristbandAccount, cards: Wristbands, *, is_aborted: bool
     ) -> CheckVerdict | None:
+        # The requester may lack the block. A reissue needs no such test, because its new wristband inherits that.
+        if self._logs.blocks.in_force(row.card, cards):
+            return CheckVerdict.HELD
         # Loading the sightings reads all control logs, so do that only if a record may be allowed without its tap.
-        needs_sightings = is_aborted or account.adjustments or account.payouts
-        sighted = cards.seen_records(row.card) if needs_sightings else ()
+        sighted = []
+        if is_aborted or account.adjustments or account.payouts:
+            sighted = [*cards.seen_records(row.card), *(write.record for write in cards.aborted_writes(row.card))]
         read = partial(records_of, self._logs.tap)
         return outdated_verdict(account, self._logs.corroborated_history(account), read, row.record_hash, sighted)
 
@@ -223,15 +228,22 @@ class OnlineCheckTable:
             return 0
         return approval.amount_minor
 
+    def is_overdrawn(self, account: WristbandAccount) -> bool:
+        """Return True if no reader that had all of this account's taps would accept another without a check."""
+        config = self._logs.document.document()
+        return config is not None and account.balance_minor < -config.limits.ceiling_minor
+
     def _announce_block(self, wristband: bytes, account: WristbandAccount) -> None:
         """Tell all readers when a wristband is blocked or unblocked. Some get acknowledgements, but not its taps."""
         conflicts = blocking_conflicts(account)
         notice = self._by_wristband.get(wristband, {}).get(WHOLE_WRISTBAND)
+        is_overdrawn = bool(account.counted) and self.is_overdrawn(account)
         if notice is None:
-            if not conflicts:
+            if not (conflicts or is_overdrawn):
                 return
-            notice = CheckRow(wristband, WHOLE_WRISTBAND, conflicts[0].facts[0].log)
-        decision = CheckDecision(CheckVerdict.HELD if conflicts else CheckVerdict.ALLOWED)
+            notice = CheckRow(wristband, WHOLE_WRISTBAND, (conflicts[0].facts if conflicts else account.counted)[0].log)
+        unblocked = CheckVerdict.OVERDRAWN if is_overdrawn else CheckVerdict.ALLOWED
+        decision = CheckDecision(CheckVerdict.HELD if conflicts else unblocked)
         if notice.judgement != decision:
             self._decide(notice, decision)
 

@@ -70,7 +70,6 @@ class Risk(StrEnum):
     GUESSED = "guessed"
     CORRECTIONS = "corrections"
     BALANCE_SYNCS = "balance_syncs"
-    CANCELLED_TAPS = "cancelled_taps"
     RESERVATIONS = "reservations"
     REFUNDS = "refunds"
     MADE_GOOD = "made_good"
@@ -94,7 +93,6 @@ RISK_LABELS: Final = {
     Risk.GUESSED: "Sales, refunds and payouts whose seller or kind is a guess",
     Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",
     Risk.BALANCE_SYNCS: "Lost tills' credits that look like balance syncs, if they were top-ups or refunds",
-    Risk.CANCELLED_TAPS: "Recovered taps that include a cancelled one, if the guest was charged for it",
     Risk.RESERVATIONS: "Lost devices' reservations, if they were wrongly released or counted as paid out",
     Risk.REFUNDS: "Refunded purchases, if a lost till also voided them",
     Risk.MADE_GOOD: "Credited twice, if a credit without receipt made up for the same loss",
@@ -188,9 +186,6 @@ def _tap_risks(holdings: Holdings, decided: Iterable[tuple[UnpostedTaps, Manager
         if posted.wristband_minor != taps.draft.wristband_minor + taps.balance_sync_minor:  # Or else it was credited.
             yield _adjusted(Risk.BALANCE_SYNCS, posted, taps.balance_sync_minor)
         payouts_minor = max(0, -posted.top_ups_minor)  # These may have been sales.
-        # An abort has no amount, so a cancelled write within a gap is posted with the others.
-        if taps.missing_parent and views.cards.is_parent_aborted(taps.missing_parent):
-            yield _adjusted(Risk.CANCELLED_TAPS, posted, max(0, posted.sales_minor) + payouts_minor)
         if taps.is_party_guessed or has_changed_hands(views, book, taps):
             yield _adjusted(Risk.GUESSED, posted, abs(posted.sales_minor) + payouts_minor)
     for correction in withheld_sales(holdings):

@@ -13,6 +13,7 @@ from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.payments.entries.aborted_credit import ABORTED_CREDIT
+from mesh.payments.entries.aborted_write import ABORTED_WRITE
 from mesh.payments.entries.adjustment import ADJUSTMENT
 from mesh.payments.entries.allowance_notice import ALLOWANCE_NOTICE
 from mesh.payments.entries.approval_release import APPROVAL_RELEASE
@@ -73,6 +74,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     ALLOWANCE_NOTICE,
     TAKINGS,
     KEPT_TOP_UP,
+    ABORTED_WRITE,
     *(SUPERVISORS, GIVEAWAY, FIRST_NIGHT),
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT, MANAGER_ADJUSTMENT, MANAGER_REFUND),

@@ -72,6 +72,7 @@ class Rules:
     measures_gaps_by_branch: bool = _since(7)
 
     completes_top_ups: bool = _since(8)
+    pays_repeated_sales: bool = _since(8)
 
     @property
     def is_initial(self) -> bool:

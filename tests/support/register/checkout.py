@@ -348,7 +348,7 @@ class Counter:
                     self.sales.append(decode_sale(draft.body))
                 elif draft.kind == Kind.SUPPLEMENT:
                     self.supplements.append(decode_supplement(draft.body))
-                elif draft.kind not in {Kind.ADJUSTMENT, Kind.CARD_REFUND}:
+                elif draft.kind not in {Kind.ADJUSTMENT, Kind.CARD_REFUND, Kind.ABORTED_WRITE}:
                     (self.taps if draft.kind == Kind.TAP else self.aborts).append(work.intents[0][0])
                 self.log.append(draft.kind, draft.body)
                 self.fold(self.log.head_seq)

@@ -88,7 +88,10 @@ class TapSearch:
         posted = {signed.body.subject for signed in account.adjustments}
         # A manager's credits for lost top-ups explain the gaps' top-ups, oldest first, until they are used up.
         credited_minor = _credited_top_ups_minor(account)
-        gaps = search_history(cards, card, self._witnesses(card))
+        gaps = list(search_history(cards, card, self._witnesses(card)))
+        for repeat in filter(None, map(self._drafter.draft_repeat, gaps)):
+            if with_posted or repeat.draft.subject not in posted:
+                yield replace(repeat, draft=superseding(account, repeat.draft))
         shortfall_minor = _chip_shortfall_minor(account)
         for gap, balance_sync_minor in _drop_aborts_and_balance_syncs(gaps, shortfall_minor):
             if gap.is_untrusted:

@@ -54,6 +54,9 @@ class GapWriters:
         """Return True if a device with this role is lost."""
         return any(role in device.roles for device in self._lost_devices)
 
+    def lost_devices(self) -> Sequence[DeviceCertificate]:
+        return self._lost_devices
+
     def have_all_closed(self) -> bool:
         return not self._unclosed
 

@@ -55,7 +55,9 @@ _MUST_BE_ZERO: Final = (
 
 def printed_exposure(layout: Layout, wristbands: int) -> int:
     """Return what `tapmesh exposure` prints for so many copied wristbands, without reimbursements."""
-    return int(printed_report(layout, wristbands)["exposure_minor"])
+    report = printed_report(layout, wristbands)
+    has_replacement = wristbands > 1
+    return int(report["overdrafts_minor"] + (report["overrides_minor"] if has_replacement else 0))
 
 
 @cache
@@ -169,7 +171,7 @@ def _check_totals(festival: Festival) -> None:
     for _, band in festival.wristbands():
         card, payable = festival.counters.cards[band], festival.payable(band)
         if not payable.holds and not payable.is_replaced and card in office.views.cards.cards():
-            allowed = decide_reissue(ledger.reports.cases().wristband_source().cards, card, 0).allowed_minor
+            allowed = decide_reissue(ledger.reports.cases().wristband_source(), card, 0).allowed_minor
             owed = payable.amount_minor + payable.held_back_minor + payable.crew_allowance_minor
             message = f"for {band.name}, the ledger approves {euros(allowed)}, and the office has {euros(owed)}"
             festival.require(allowed == owed, Assertion.BALANCES_AGREE, message)
@@ -256,7 +258,7 @@ def _check_guest(
     unloaded = shop.listed_minor(books, guest, Fate.NEVER_LOADED, is_safe=False) - guest.recovered
     kept, named = total(guest.deals), f"{euros(expired)} expired, {euros(unloaded)} not loaded and {euros(lost)} lost"
     message = f"the venue kept {euros(kept)} of {guest.name}'s money, and the summary has {named}"
-    forged = Margin.of_amounts(tolerance.forgeries(guest.deals))
+    forged = Margin.of_amounts({**tolerance.cancelled_in_doubt(guest.deals), **tolerance.forgeries(guest.deals)})
     difference = expired + unloaded - lost - kept
     festival.require_within(difference, doubt + forged, Assertion.DIFFERENCE_NAMED, guest.name, message)
 

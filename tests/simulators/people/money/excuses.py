@@ -23,6 +23,7 @@ class Excuse(Enum):
     # What the logs cannot show
     UNPROVEN_TAP = auto()
     HIDDEN_VOID = auto()
+    CANCELLED_SALE = auto()
     ENTERED_AGAIN = auto()
     FORGED_SALE = auto()
     CASHLESS_CREDIT = auto()

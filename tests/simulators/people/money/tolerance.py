@@ -28,19 +28,7 @@ class Tolerance:
         self._truth = festival.truth
         self._office = festival.venue.office.name
         self._like_balance_syncs = set(self._named_as_balance_syncs(journal))
-        self.charged_after_cancelling = set(self._named_as_cancelled(journal))
         self.returns_with_goods = set(self._named_returns_with_goods(journal))
-
-    def _named_as_cancelled(self, journal: EventJournal) -> Iterator[Deal]:
-        """Yield the cancelled debits that are posted with a lost device's next tap, as far as Summary names them."""
-        for guest, band in self._festival.wristbands():
-            named = named_risk(self._festival, journal, band, Risk.CANCELLED_TAPS)
-            taps = (deal for deal in guest.deals if deal.wristband is band)
-            lost = (deal for deal in taps if not self._truth.is_trusted(deal, self._office))
-            for deal in filter(None, (tap.previous for tap in lost)):
-                if deal.is_cancelled and 0 < -deal.amount <= named:
-                    named += deal.amount
-                    yield deal
 
     def _named_returns_with_goods(self, journal: EventJournal) -> Iterator[Deal]:
         """Yield the torn returns of cups that also bought a trader's goods, if the verdict names their register."""
@@ -69,7 +57,6 @@ class Tolerance:
         return {
             **dict.fromkeys(self._festival.unprovable(deals), Excuse.UNPROVEN_TAP),
             **{deal: Excuse.UNPROVEN_TAP for deal in deals if deal in self._like_balance_syncs},
-            **{deal: Excuse.UNPROVEN_TAP for deal in deals if deal in self.charged_after_cancelling},
             **{deal: Excuse.HIDDEN_VOID for deal in deals if deal in refunds},
         }
 
@@ -118,7 +105,22 @@ class Tolerance:
         return [deal for deal in arrived if not self._truth.is_trusted(deal, self._office)]
 
     def for_guest(self, guest: Guest) -> Margin:
-        return Margin.of_amounts(self.unproven(guest.deals))
+        forgiven = -sum(deal.amount for deal in self.cancelled_in_doubt(guest.deals))
+        return Margin.of_amounts(self.unproven(guest.deals)) + Excuse.CANCELLED_SALE.up_to(forgiven)
+
+    def cancelled_in_doubt(self, deals: Iterable[Deal]) -> Doubted:
+        """Return the cancelled sales that a lost device may have repeated, or whose place its taps may have taken.
+
+        The venue may pay the trader for them, but never charge the guest.
+        """
+        places = {device.name for device in self._festival.missing}
+
+        def is_in_doubt(sale: Deal) -> bool:
+            taps = (tap for tap in self._truth.deals() if tap.wristband is sale.wristband and tap.states)
+            return sale.place in places or len(self.without_receipt(tap for tap in taps if tap.begun > sale.begun)) > 1
+
+        cancelled = (deal for deal in deals if deal.is_cancelled and deal.amount < 0)
+        return dict.fromkeys(filter(is_in_doubt, cancelled), Excuse.CANCELLED_SALE)
 
     def for_thefts(self, guest: Guest) -> Margin:
         """Return how much of what thieves took the guest may be left to bear."""
@@ -157,19 +159,20 @@ class Tolerance:
         deals = self._truth.deals_of(trader)
         mixed_up = Excuse.UNKNOWN_SELLER.either_way(self._mixed_up(trader))
         unitemised = Excuse.UNKNOWN_DEPOSIT.within(self._unitemised(deals))
-        mixed_up += Excuse.UNKNOWN_SELLER.within(Bounds(-self._cancelled_before(deals), 0))
-        return Margin.of_amounts(self.unproven(deals)) + mixed_up + unitemised
+        return Margin.of_amounts({**self._cancelled_beside(deals), **self.unproven(deals)}) + mixed_up + unitemised
 
-    def _cancelled_before(self, deals: list[Deal]) -> int:
-        """Return the cancelled debits that count as part of these taps."""
-        cancelled = self.charged_after_cancelling.intersection(deal.previous for deal in deals)
-        return -sum(deal.amount for deal in cancelled)
+    def _cancelled_beside(self, deals: list[Deal]) -> Doubted:
+        """Return the cancelled sales in doubt that are among these deals, or on a wristband with a lost one of them."""
+        wristbands = {deal.wristband for deal in self.without_receipt(deals)}
+        return self.cancelled_in_doubt(
+            one for one in self._truth.deals() if one in deals or one.wristband in wristbands
+        )
 
     def for_commission(self, trader: str) -> Margin:
         """Without a receipt, a sale may also be taken for a cash payout, or a void for a top-up, and conversely."""
         deals = self._truth.deals_of(trader)
-        doubted = {*self.unproven(deals), *self.without_receipt(deals)}
-        sales = sum(deal.size for deal in doubted) + self._mixed_up(trader) + self._cancelled_before(deals)
+        doubted = {*self.unproven(deals), *self.without_receipt(deals), *self._cancelled_beside(deals)}
+        sales = sum(deal.size for deal in doubted) + self._mixed_up(trader)
         return Excuse.COMMISSION_IN_DOUBT.either_way(sales * self._festival.venue.layout.commission // 100)
 
     def for_organiser(self) -> Doubted:
@@ -180,6 +183,7 @@ class Tolerance:
         return {  # Of a deal's several excuses, the last counts.
             **{deal: Excuse.UNKNOWN_SELLER for deal in untrusted if deal.wristband in own_gaps},
             **dict.fromkeys(self.returns_after_cutoff(deals), Excuse.RETURN_AFTER_CUTOFF),
+            **self.cancelled_in_doubt(deals),
             **self.forgeries(deals),
             **self.unproven(deals),
         }
@@ -231,7 +235,7 @@ class NamedTolerance(Tolerance):
         self._lost = {deal for deal in real if not self._counts(deal)}
         self._unproven = {
             **dict.fromkeys(filter(self._could_be_forged, self._lost), Excuse.UNPROVEN_TAP),
-            **super().unproven([*self._lost, *self.charged_after_cancelling]),
+            **super().unproven(self._lost),
             **dict.fromkeys(self._refunds_in_doubt(), Excuse.HIDDEN_VOID),
         }
         rejected = self._seem_entered_again()

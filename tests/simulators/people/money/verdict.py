@@ -24,7 +24,6 @@ _LOST_DEVICE_RISKS: Final = (
     Risk.REJECTED,
     Risk.GUESSED,
     Risk.BALANCE_SYNCS,
-    Risk.CANCELLED_TAPS,
     Risk.LEFT_BEHIND,
 )
 
@@ -84,7 +83,7 @@ def _check_surplus(festival: Festival, tolerance: Tolerance, journal: EventJourn
     truth = festival.truth
     lost = _lost(festival, tolerance, truth.deals())
     top_ups = {deal for deal in lost if deal.flow is Flow.MONEY and deal.cents == deal.amount > 0 and not deal.trader}
-    others = {*lost, *tolerance.charged_after_cancelling} - top_ups
+    others = set(lost) - top_ups
     owed = 0
     for guest, cents in lacking.guests.items():
         through_others = -margin(deal for deal in others if deal in guest.deals).low
