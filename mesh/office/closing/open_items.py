@@ -58,7 +58,6 @@ class Risk(StrEnum):
     UNVERIFIED = "unverified"
     REJECTED = "rejected"
     GUESSED = "guessed"
-    CANCELLED_TAPS = "cancelled_taps"
     RESERVATIONS = "reservations"
     REFUNDS = "refunds"
     MADE_GOOD = "made_good"
@@ -74,7 +73,6 @@ RISK_LABELS: Final = {
     Risk.UNVERIFIED: "Accepted top-ups that no count covers, if nobody paid for them",
     Risk.REJECTED: "Rejected taps, if real; the result already omits your own sales among them",
     Risk.GUESSED: "Sales, refunds and payouts whose seller or kind is a guess",
-    Risk.CANCELLED_TAPS: "Recovered taps that include a cancelled one, if the guest was charged for it",
     Risk.RESERVATIONS: "Lost devices' reservations, if they were wrongly released or counted as paid out",
     Risk.REFUNDS: "Refunded purchases, if a lost till also voided them",
     Risk.MADE_GOOD: "Credited twice, if a credit without receipt made up for the same loss",
@@ -158,9 +156,6 @@ def _tap_risks(holdings: Holdings, decided: Iterable[tuple[UnpostedTaps, Manager
         if posted.wristband_minor != taps.draft.wristband_minor + taps.balance_sync_minor:  # Or else it was credited.
             yield _adjusted(Risk.REJECTED, posted, taps.balance_sync_minor)
         payouts_minor = max(0, -posted.top_ups_minor)  # These may have been sales.
-        # An abort has no amount, so a cancelled write within a gap is posted with the others.
-        if taps.missing_parent and views.cards.is_parent_aborted(taps.missing_parent):
-            yield _adjusted(Risk.CANCELLED_TAPS, posted, max(0, posted.sales_minor) + payouts_minor)
         if taps.is_party_guessed or has_changed_hands(views, book, taps):
             yield _adjusted(Risk.GUESSED, posted, abs(posted.sales_minor) + payouts_minor)
     for correction in withheld_sales(holdings):

@@ -22,7 +22,6 @@ _TOP_UPS, _REFUNDS, _TAKINGS = "guests' top-ups", "guests' refunds", "traders' t
 _LOST_DEVICE_RISKS: Final = (
     Risk.REJECTED,
     Risk.GUESSED,
-    Risk.CANCELLED_TAPS,
     Risk.LEFT_BEHIND,
 )
 
@@ -82,7 +81,7 @@ def _check_surplus(festival: Festival, tolerance: Tolerance, journal: EventJourn
     truth = festival.truth
     lost = _lost(festival, tolerance, truth.deals())
     top_ups = {deal for deal in lost if deal.flow is Flow.MONEY and deal.cents == deal.amount > 0 and not deal.trader}
-    others = {*lost, *tolerance.charged_after_cancelling} - top_ups
+    others = set(lost) - top_ups
     owed = 0
     for guest, cents in lacking.guests.items():
         through_others = -margin(deal for deal in others if deal in guest.deals).low
