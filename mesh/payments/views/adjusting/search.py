@@ -219,7 +219,10 @@ def find_decided(
         rejected_minor = draft.top_ups_minor - posted.top_ups_minor if draft.gap else taps.rejected_minor(posted)
         till = key_id(taps.device.log_key) if taps.device is not None else _ANY_TILL
         counted_minor = _take_credits(
-            credits_minor[draft.card], rejected_minor, till, has_other_writers=bool(taps.missing_parent)
+            credits_minor[draft.card],
+            rejected_minor,
+            till,
+            has_other_writers=bool(draft.gap and draft.gap.first_seq < draft.gap.last_seq),
         )
         draft = replace(draft, wristband_minor=draft.wristband_minor - counted_minor)
         if draft.gap:
