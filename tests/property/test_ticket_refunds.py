@@ -1,4 +1,4 @@
-"""Safe refunds never exceed the money that a shop's newest list shows, less its loads, whatever the shop has done."""
+"""Whatever a shop has done, paid credit is refunded unless it was loaded, and the books list what that can cost."""
 
 import random
 from dataclasses import dataclass
@@ -36,7 +36,6 @@ class Shop:
         self.tickets = []
         self.codes = []
         self.shown_minor = 0
-        self.paid_minor = 0
         self.loaded_minor = 0
         self.rebooked = {}
         self.exports = []
@@ -83,7 +82,6 @@ class Shop:
     def export(self, *, is_partial):
         shown = self.rng.sample(self.tickets, self.rng.randint(1, len(self.tickets))) if is_partial else self.tickets
         self.shown_minor = sum(100 * ticket.euros for ticket in shown if ticket.status in {"paid", "cancelled"})
-        self.paid_minor = sum(100 * ticket.euros for ticket in shown if ticket.status == "paid")
         self.exports.append({ticket.order: ticket.euros for ticket in shown if ticket.status == "paid"})
         rows = (f"{ticket.order},1,{ticket.code},{ticket.euros},{ticket.status}" for ticket in shown)
         return "\n".join([self.headings, *rows]).encode()
@@ -128,28 +126,29 @@ def run_event(rng, *, is_ordinary):
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(200)))
-def test_safe_refunds_never_exceed_what_the_shop_has_left(seed):
+def test_safe_refunds_exceed_what_the_shop_has_left_only_by_the_uncovered_loads(seed):
     rng = random.Random(seed)
     for _ in range(8):
         shops, books = run_event(rng, is_ordinary=False)
         for shop in shops:
             safe = [item for item in books.items if item.is_safe and item.place.order.startswith(shop.name)]
-            assert sum(item.amount_minor for item in safe) <= max(0, shop.shown_minor - shop.loaded_minor)
-            unloaded_minor = sum(item.amount_minor for item in safe if item.fate is Fate.NEVER_LOADED)
-            assert unloaded_minor <= max(0, shop.paid_minor - shop.loaded_minor)
+            uncovered_minor = sum(minor for place, _, minor in books.uncovered if place.order.startswith(shop.name))
+            known_minor = 0 if books.lost_tills else shop.loaded_minor  # The only gate that loads may be revoked.
+            assert sum(item.amount_minor for item in safe) <= shop.shown_minor - known_minor + uncovered_minor
+            paid = shop.exports[-1]
+            never_loaded = (item for item in safe if item.fate is Fate.NEVER_LOADED)
+            assert all(item.amount_minor <= 100 * paid[item.place.order] for item in never_loaded)
             # A rebooking shows only once the new order has been exported as paid.
             rebooked = {order for order, again in shop.rebooked.items() if any(again in one for one in shop.exports)}
             assert rebooked.isdisjoint(item.place.order for item in safe)
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(200)))
-def test_ordinary_changes_withhold_only_possible_rebookings_and_what_cancelled_tickets_loaded(seed):
+def test_ordinary_changes_withhold_only_possible_rebookings_and_loaded_credit(seed):
     shops, books = run_event(random.Random(seed), is_ordinary=True)
     for shop in shops:
         items = [item for item in books.items if item.place.order.startswith(shop.name)]
-        cancelled_minor = sum(item.amount_minor for item in items if item.fate is Fate.CANCELLED)
         doubted = [item for item in items if item.obstacle == MAY_BE_REBOOKED]
         assert all(item.fate is Fate.WITHDRAWN and shop.has_sold_since(item.place.order) for item in doubted)
         unsafe = (item for item in items if not item.is_safe and item not in doubted)
-        withheld = [item.amount_minor for item in unsafe if item.fate is not Fate.CANCELLED]
-        assert not withheld or sum(withheld) - max(withheld) < cancelled_minor
+        assert all(item.fate is Fate.CANCELLED for item in unsafe)

@@ -160,6 +160,11 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
         yield Caution(f"The refund list includes {money(untied_minor)} that a lost till loaded from unknown tickets.")
     if books.total(Fate.NEVER_LOADED, is_safe=True):
         yield "Before you refund, switch off any till that is offline: it may not know that the event has ended."
+    if books.lost_tills and (safe_minor := sum(item.amount_minor for item in books.items if item.is_safe)):
+        yield (
+            f"A lost or revoked till may have loaded some of the credit to refund: {', '.join(books.lost_tills)}. "
+            f"Refund it all the same. You bear what is paid twice, which is at most {money(safe_minor)}."
+        )
     if books.lacks_orders:
         yield Caution("Warning: this office does not know the orders of some tickets. Import a complete export again.")
     if books.unlisted_minor:

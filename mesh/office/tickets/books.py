@@ -1,7 +1,6 @@
 """What became of the imported credit, and which of it can be refunded in the shop."""
 
-from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
@@ -9,7 +8,7 @@ from typing import Final, NamedTuple
 
 from mesh.office.manager import manager_holdings
 from mesh.office.payouts.planning import event_config
-from mesh.office.tickets.evidence import choose_withheld, find_possible_rebookings, find_uncovered_loads
+from mesh.office.tickets.evidence import find_possible_rebookings, find_uncovered_loads
 from mesh.office.tickets.orders import ShopOrders, load_orders
 from mesh.office.tickets.shop_list import Place
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
@@ -83,6 +82,7 @@ class TicketBooks:
     items: Sequence[ShopItem]
     double_loads: Sequence[DoubleLoad]
     loading_tills: Sequence[str]
+    lost_tills: Sequence[str]
     outdated_tills: Sequence[str]
     """The tills in service that have not acknowledged every list."""
     lacks_orders: bool
@@ -135,9 +135,10 @@ def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
         duplicate_minor=sum(duplicate.amount_minor for duplicate in duplicates),
         open_minor=sum(max(0, duplicate.open_minor) for duplicate in duplicates),
         lost_minor=_lost_minor(holdings, {charge.card for duplicate in duplicates for charge in duplicate.charges}),
-        items=sorted(_shop_items(tickets, credits_, orders, safety, uncovered)),
+        items=sorted(_shop_items(tickets, credits_, orders, safety)),
         double_loads=list(map(describe, duplicates)),
         loading_tills=[till.name for till in loading_tills(views)],
+        lost_tills=[till.name for till in safety.lost],
         outdated_tills=[till.name for till in safety.in_service if list_ids - till.overdrawn.keys()],
         lacks_orders=_lacks_orders(credits_, orders),
         uncovered=sorted((orders.place_of(ticket), ticket, minor) for ticket, minor in uncovered.items()),
@@ -169,7 +170,7 @@ class _TillAcks(NamedTuple):
 
 
 class _RefundSafety:
-    """A refund in the shop is safe if the guest cannot also have the credit (spec/tickets.md, "Withdrawals")."""
+    """A refund in the shop is safe once no till can still report a load of it (spec/tickets.md, "Withdrawals")."""
 
     def __init__(self, holdings: Holdings) -> None:
         views = holdings.views
@@ -189,14 +190,15 @@ class _RefundSafety:
             return f"it was loaded onto {numbers}"
         if credit.interrupted:
             return "an interrupted tap may have loaded it"
-        if not self._is_final:
-            if fate is Fate.NEVER_LOADED:
-                return "the closing is not complete" if self._has_ended else "the event has not ended"
-            if names := _name_possible_loaders(self.in_service, credit, fate):
-                return f"not confirmed by {names}"
-        # Even a complete event may lack the loads of a lost till.
-        if names := _name_possible_loaders(self.lost, credit, fate):
-            return f"a lost or revoked till may have loaded it: {names}"
+        if self._is_final:
+            # A lost till's loads may never arrive. The venue bears those, or no guest would ever be refunded.
+            return ""
+        if fate is Fate.NEVER_LOADED:
+            return "the closing is not complete" if self._has_ended else "the event has not ended"
+        if names := _name_possible_loaders(self.in_service, credit):
+            return f"not confirmed by {names}"
+        if names := _name_possible_loaders(self.lost, credit):
+            return f"the closing is not complete, and a lost or revoked till may have loaded it: {names}"
         return ""
 
     def _is_deducted(self, credit: TicketCredit) -> bool:
@@ -209,11 +211,9 @@ class _RefundSafety:
         return is_covered and deducted_minor >= due_minor
 
 
-def _name_possible_loaders(tills: Sequence[_TillAcks], credit: TicketCredit, fate: Fate) -> str:
+def _name_possible_loaders(tills: Sequence[_TillAcks], credit: TicketCredit) -> str:
     """Any till may have loaded credit, unless it has confirmed that credit's withdrawal."""
-    if fate is Fate.WITHDRAWN:
-        tills = [till for till in tills if not till.confirms_withdrawal(credit)]
-    return ", ".join(till.name for till in tills)
+    return ", ".join(till.name for till in tills if not till.confirms_withdrawal(credit))
 
 
 def _shop_obstacle(credit: TicketCredit, fate: Fate, orders: ShopOrders) -> str:
@@ -228,33 +228,16 @@ def _shop_obstacle(credit: TicketCredit, fate: Fate, orders: ShopOrders) -> str:
 
 
 def _shop_items(
-    tickets: TicketsView,
-    credits_: Sequence[TicketCredit],
-    orders: ShopOrders,
-    safety: _RefundSafety,
-    uncovered: Mapping[bytes, int],
+    tickets: TicketsView, credits_: Sequence[TicketCredit], orders: ShopOrders, safety: _RefundSafety
 ) -> Iterator[ShopItem]:
-    """Yield the items of all tickets. A refund that is safe by itself may be unsafe because of another ticket."""
+    """Yield the items of all tickets. What one ticket has loaded never holds back the refund of another."""
     items = [item for credit in credits_ for item in _ticket_items(credit, orders, safety)]
-    refunds = Counter[bytes]()
-    sources = dict(uncovered)
-    for item in items:
-        if item.is_safe:
-            refunds[item.ticket] += item.amount_minor
-        elif item.till_obstacle and item.shop_obstacle:
-            sources.setdefault(item.ticket, 0)  # It may have moved, and have a load that is not known here.
-    if _lacks_orders(credits_, orders):
-        withheld = set(refunds)
-        obstacle = "this office lacks the shop's newest list"
-    else:
-        unloaded = {item.ticket: item.amount_minor for item in items if item.is_safe and item.fate is Fate.NEVER_LOADED}
-        withheld = set(choose_withheld(tickets, orders, sources, refunds, unloaded))
-        obstacle = "it may have been loaded with another ticket"
+    lacks_orders = _lacks_orders(credits_, orders)
     cancelled = {item.ticket for item in items if item.is_safe and item.fate is not Fate.NEVER_LOADED}
     rebooked = set(find_possible_rebookings(tickets, orders, cancelled))
     for item in items:
-        if item.is_safe and item.ticket in withheld:
-            yield item._replace(shop_obstacle=obstacle)
+        if item.is_safe and lacks_orders:
+            yield item._replace(shop_obstacle="this office lacks the shop's newest list")
         elif item.is_safe and item.ticket in rebooked and item.fate is not Fate.NEVER_LOADED:
             yield item._replace(shop_obstacle=MAY_BE_REBOOKED)
         else:

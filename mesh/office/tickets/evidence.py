@@ -4,7 +4,7 @@ Credit stays published when a list merely lacks it. A refund needs more, because
 another ticket, where it was imported again.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
@@ -21,7 +21,7 @@ def record_evidence(
     published: Mapping[bytes, TicketCredit],
     listed: Mapping[bytes, ListedCredit],
     layout: str,
-    number: int,
+    raised: Mapping[bytes, int],
     lowered: Collection[bytes],
 ) -> ShopOrders:
     """Return a copy in which this list supersedes those with its layout, or with a ticket that it lists or lowers."""
@@ -33,11 +33,9 @@ def record_evidence(
             continue
         shops[ticket] = layout
         rows = listed.get(ticket) or ListedCredit(Place("", ""))
-        earlier = reductions.pop(ticket, None)
-        if rows.paid_minor < credit.imported_minor or ticket in orders.corrected:
-            covered_minor = rows.paid_minor + rows.refundable_minor
-            since = earlier.since if earlier and earlier.covered_minor <= covered_minor else number
-            reductions[ticket] = Reduction(rows.paid_minor, covered_minor, since)
+        reductions.pop(ticket, None)
+        if rows.paid_minor < max(credit.imported_minor, raised.get(ticket, 0)) or ticket in orders.corrected:
+            reductions[ticket] = Reduction(rows.paid_minor, rows.paid_minor + rows.refundable_minor)
     return replace(orders, shops=shops, reductions=reductions)
 
 
@@ -58,40 +56,6 @@ def _kept_minor(tickets: TicketsView, ticket: bytes) -> int:
     )
     kept_minor = credit.loaded_minor - max(0, deducted_minor - credit.duplicate_minor)
     return kept_minor + sum(load.body.amount_minor for load in credit.interrupted)
-
-
-def choose_withheld(
-    tickets: TicketsView,
-    orders: ShopOrders,
-    uncovered: Mapping[bytes, int],
-    refunds: Mapping[bytes, int],
-    unloaded: Mapping[bytes, int],
-) -> Iterator[bytes]:
-    """Yield the tickets whose refunds must stay in the shop, to pay for loads that it no longer shows as paid.
-
-    `refunds` has the amounts that are otherwise safe, and `unloaded` the part of them that was never loaded.
-
-    A guest loads 50.00, and the shop then moves the ticket to a new order, whose 50.00 is imported and never loaded.
-    No list says where credit has moved. So take every ticket that gained credit in the import that lost it, and then
-    the most recent gains until 50.00 is reached. If the shop shows the old order as cancelled, the load is covered,
-    but the shop may have used that money for the new order. Then only credit that is still paid can make up for it.
-    """
-    unpaid_by_shop = Counter[str | None]()
-    for ticket, reduction in orders.reductions.items():
-        unpaid_by_shop[orders.shops.get(ticket)] += max(0, _kept_minor(tickets, ticket) - reduction.paid_minor)
-    short_shops = {shop for shop, minor in unpaid_by_shop.items() if minor}
-    for shop in short_shops.union(map(orders.shops.get, uncovered)):
-        unpaid_minor = unpaid_by_shop[shop]
-        sources = [ticket for ticket in uncovered if orders.shops.get(ticket) == shop]
-        uncovered_minor = sum(uncovered[ticket] for ticket in sources)
-        losses = {orders.reductions[ticket].since for ticket in sources}
-        gains = ((tickets.raised_in(ticket), ticket) for ticket in refunds if orders.shops.get(ticket) == shop)
-        ranked = ((bool(numbers & losses), max(numbers, default=0), ticket) for numbers, ticket in gains)
-        for is_suspect, _, ticket in sorted(ranked, reverse=True):
-            if is_suspect or uncovered_minor > 0 or (unpaid_minor > 0 and ticket in unloaded):
-                uncovered_minor -= refunds[ticket]
-                unpaid_minor -= unloaded.get(ticket, 0)
-                yield ticket
 
 
 def find_possible_rebookings(tickets: TicketsView, orders: ShopOrders, cancelled: Collection[bytes]) -> Iterator[bytes]:

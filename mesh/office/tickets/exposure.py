@@ -17,14 +17,20 @@ class TicketExposure(NamedTuple):
     tills: int
     largest_minor: int
     imported_minor: int
+    are_all_lost: bool = False
+
+    @property
+    def repeats(self) -> int:
+        """If no load reaches the office, the shop refunds the ticket too, so that not even the first is paid for."""
+        return self.tills if self.are_all_lost else max(0, self.tills - 1)
 
     @property
     def per_ticket_minor(self) -> int:
-        return max(0, self.tills - 1) * self.largest_minor
+        return self.repeats * self.largest_minor
 
     @property
     def total_minor(self) -> int:
-        return max(0, self.tills - 1) * self.imported_minor
+        return self.repeats * self.imported_minor
 
     def fields(self) -> dict[str, int]:
         return {
@@ -38,13 +44,14 @@ class TicketExposure(NamedTuple):
     def explain(self, currency: Currency) -> list[str]:
         if not self.imported_minor:
             return []
-        if self.tills < 2:
-            tills = format_count(self.tills, "till")
-            risk = "a ticket can be loaded twice only if that till is lost before it has synced its load"
+        tills = format_count(self.tills, "till")
+        if not self.repeats:
+            risk = "a ticket can be paid twice only if that till is lost before it has synced its load"
             return [f"Ticket credit: {tills} may load it. Once every till knows that, {risk}."]
+        factor = str(self.tills) if self.are_all_lost else f"({self.tills} - 1)"
         text = (
-            f"Ticket credit: {self.tills} tills may load it, counting lost ones. While they are disconnected, one "
-            f"ticket can cost ({self.tills} - 1) x {currency.format(self.largest_minor)} = "
+            f"Ticket credit: {tills} may load it, counting lost ones. While they are disconnected, one "
+            f"ticket can cost {factor} x {currency.format(self.largest_minor)} = "
             f"{currency.format(self.per_ticket_minor)}, and all tickets {currency.format(self.total_minor)}. "
             "To lower that, allow fewer tills"
         )
@@ -54,7 +61,8 @@ class TicketExposure(NamedTuple):
 def ticket_exposure(views: DeviceViews) -> TicketExposure:
     amounts = [credit.imported_minor for credit in views.tickets.imported()]
     tills = {till.log_key for till in (*loading_tills(views), *lost_tills(views))}
-    return TicketExposure(len(tills), max(amounts, default=0), sum(amounts))
+    are_all_lost = tills == {till.log_key for till in lost_tills(views)}
+    return TicketExposure(len(tills), max(amounts, default=0), sum(amounts), are_all_lost)
 
 
 def read_ticket_exposure(venue: Path) -> TicketExposure:

@@ -1,6 +1,6 @@
 """Import a shop's list: compare it with the published credit, review the changes, and sign them.
 
-* Paid credit is published. Credit that was published stays while its order is pending again, or undecided.
+* Paid credit is published. A row's published credit stays while its order is pending again, or undecided.
 * Credit is withdrawn if the list has it as cancelled or, without statuses, states a smaller amount. Credit that the
   list merely lacks is *absent*, and is withdrawn only on request.
 * If a position has a new code, that replaces the old one, and its credit and loads stay as they are. A position is
@@ -9,6 +9,7 @@
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import batched
@@ -16,15 +17,16 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.kinds import Kind
+from mesh.errors import LocalError
 from mesh.limits import TICKET_LIST_ROWS_MAX
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import event_config
 from mesh.office.spreadsheets.grid import quoted
-from mesh.office.tickets.credit_change import decide_credit, kept_cancelled_minor, unlisted_minor
+from mesh.office.tickets.credit_change import decide_credit, unlisted_minor
 from mesh.office.tickets.evidence import record_evidence
 from mesh.office.tickets.identity import identify_tickets, refuse_untraced_splits
 from mesh.office.tickets.listed_credit import ListedCredit, sum_credit
-from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
+from mesh.office.tickets.orders import CreditedRows, ShopOrders, load_orders, save_orders
 from mesh.office.tickets.shop_list import BadShopList, Place, ShopList
 from mesh.payments.entries.rules import RULES_TICKETS
 from mesh.payments.entries.ticket import TicketList
@@ -76,7 +78,7 @@ class ImportPlan:
     absent: Tally = field(default_factory=Tally)
     """The credit that stays although this list lacks it."""
     kept_cancelled: Tally = field(default_factory=Tally)
-    """The cancelled credit that stays because its ticket also has pending rows."""
+    """The credit that stays because nothing says whether a cancelled row or a pending one had it."""
     cancelled: dict[bytes, int] = field(default_factory=dict)
     """The loaded credit that this list cancels, by ticket."""
 
@@ -115,12 +117,18 @@ def import_credit(
     with manager_holdings(venue) as holdings:
         if holdings.certificate.serial in holdings.views.trust.revocations:
             raise BadShopList(f"{holdings.certificate.name} is revoked, so its list would have no effect")
-        plan = plan_import(holdings.views, shop, load_orders(venue), products, withdraw_absent=withdraw_absent)
+        orders = load_orders(venue)
+        plan = plan_import(holdings.views, shop, orders, products, withdraw_absent=withdraw_absent)
     del holdings  # Signing loads the views again.
     review(plan)
-    save_orders(venue, plan.orders)
-    if plan.has_changes:
-        as_manager(venue, partial(append_entries, entries=list(plan.entries())))
+    if not plan.has_changes:
+        save_orders(venue, plan.orders)
+        return plan
+    # If signing is interrupted, the next import needs the rows of the credit that is still published.
+    save_orders(venue, replace(plan.orders, rows=orders.rows, last_import=orders.last_import))
+    as_manager(venue, partial(append_entries, entries=list(plan.entries())))
+    with suppress(LocalError):  # The import is signed, and the next one recognises outdated rows.
+        save_orders(venue, plan.orders)
     return plan
 
 
@@ -150,16 +158,19 @@ def plan_import(
         notes=notes,
     )
 
+    plan.orders = replace(plan.orders, rows=_current_rows(views.tickets, published, orders))
     comparison = _Comparison(views.tickets, plan, withdraw_absent=withdraw_absent, drops_product=bool(dropped))
     for ticket, code in track(codes.items(), "Checking tickets"):
         credit = published.get(ticket) or TicketCredit(ticket)
-        amount_minor = comparison.compare(credit, listed[code], has_statuses=bool(shop.statuses))
+        has_moved = (orders.shops.get(ticket), orders.place_of(ticket).order) != (shop.layout, listed[code].place.order)
+        amount_minor = comparison.compare(credit, listed[code], has_statuses=bool(shop.statuses), has_moved=has_moved)
         if ticket in published and views.tickets.code_of(ticket) != code:
             plan.codes[ticket] = code
             plan.moved.add(amount_minor)
     comparison.compare_unlisted(published, unlisted=published.keys() - codes.keys())
     by_ticket = {ticket: listed[code] for ticket, code in codes.items()}
-    plan.orders = record_evidence(plan.orders, published, by_ticket, shop.layout, plan.number, plan.lowered)
+    plan.orders = record_evidence(plan.orders, published, by_ticket, shop.layout, plan.raised, plan.lowered)
+    plan.orders = replace(plan.orders, last_import=plan.number if plan.has_changes else plan.number - 1)
 
     if any(views.tickets.ticket_of(code) == ticket for ticket, code in plan.codes.items()):
         notes.append(Caution("Warning: this list brings back codes that were replaced. Is this the newest export?"))
@@ -170,6 +181,15 @@ def plan_import(
         cap = config.currency.format(config.caps.top_up_minor)
         notes.append(f"Tickets with more than the top-up limit of {cap} need several scans: {len(above_cap):,}.")
     return plan
+
+
+def _current_rows(
+    tickets: TicketsView, published: Mapping[bytes, TicketCredit], orders: ShopOrders
+) -> dict[bytes, CreditedRows]:
+    """Leave out the tickets that have changed without this record: at another office, or after its backup."""
+    unseen = {list_id for list_id, signed in tickets.lists().items() if signed.number > orders.last_import}
+    amounts = {ticket: credit.amount_minor for ticket, credit in published.items() if credit.list_id not in unseen}
+    return {ticket: rows for ticket, rows in orders.rows.items() if sum(rows.values()) == amounts.get(ticket)}
 
 
 def _updated_orders(
@@ -221,8 +241,9 @@ def _explain_dropped(products: Sequence[str], *, withdraw_absent: bool) -> str:
 
 def _explain_kept_cancelled(amount: str) -> str:
     return Caution(
-        f"Warning: guests keep {amount} of cancelled credit, because their tickets also have unpaid credit. "
-        "Do not refund it until that is paid or cancelled, and you have imported the list again."
+        f"Warning: guests keep {amount} of credit that may be cancelled. Their tickets also have unpaid rows, and this "
+        "office has no record of which rows were paid. "
+        "Do not refund it until those are paid or cancelled, and you have imported the list again."
     )
 
 
@@ -247,12 +268,17 @@ class _Comparison:
     drops_product: bool
     """True if a product no longer counts as credit."""
 
-    def compare(self, credit: TicketCredit, listed: ListedCredit, *, has_statuses: bool) -> int:
+    def compare(self, credit: TicketCredit, listed: ListedCredit, *, has_statuses: bool, has_moved: bool) -> int:
         """Return the ticket's new amount."""
-        change = decide_credit(credit, listed, has_statuses=has_statuses, withdraw_absent=self.withdraw_absent)
+        # A list without statuses can show a cancellation only as a smaller amount, so nothing counts as absent from it.
+        keeps_absent = has_statuses and not self.withdraw_absent
+        credited = self.plan.orders.rows.pop(credit.ticket, None)
+        change = decide_credit(credit, credited, listed, has_moved=has_moved, keeps_absent=keeps_absent)
+        if change.rows is not None:
+            self.plan.orders.rows[credit.ticket] = change.rows
         self.plan.paid.add(listed.paid_minor)
         self.plan.absent.add(change.kept_absent_minor)
-        self.plan.kept_cancelled.add(kept_cancelled_minor(credit, listed))
+        self.plan.kept_cancelled.add(change.kept_cancelled_minor)
         if change.after_minor > credit.amount_minor:
             self._raise_credit(credit, change.after_minor)
         elif change.after_minor < credit.amount_minor:
@@ -277,7 +303,7 @@ class _Comparison:
         no_rows = ListedCredit(Place("", ""))
         for ticket in absent:
             # Even in a list without statuses, a missing ticket is absent rather than lowered to zero.
-            self.compare(published[ticket], no_rows, has_statuses=True)
+            self.compare(published[ticket], no_rows, has_statuses=True, has_moved=False)
 
     def _raise_credit(self, credit: TicketCredit, after_minor: int) -> None:
         self.plan.raised[credit.ticket] = after_minor

@@ -3,9 +3,9 @@
 import re
 from collections import defaultdict
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache, partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from mesh.core.text import format_count, format_list
 from mesh.errors import LocalError
@@ -39,28 +39,41 @@ _SKIPPED: Final = {
 }
 
 
+class CreditRow(NamedTuple):
+    name: str
+    """What tells it from its ticket's other rows in every export. Empty if the list has no orders or no positions."""
+    amount_minor: int
+    status: Status
+
+    @property
+    def is_pending(self) -> bool:
+        return self.status in {Status.UNPAID, Status.UNDECIDED}
+
+
 @dataclass(slots=True)
 class ListedCredit:
-    """The sums of the credit rows that belong to one ticket."""
+    """The credit rows that belong to one ticket, and their sums."""
 
     place: Place
     identity: bytes = b""
+    rows: list[CreditRow] = field(default_factory=list)
     paid_minor: int = 0
     unpaid_minor: int = 0
     cancelled_minor: int = 0
     refundable_minor: int = 0
     """The part of the cancelled credit that is not refunded, blocked or void."""
 
-    def add(self, amount_minor: int, status: Status) -> None:
+    def add(self, row: CreditRow) -> None:
         """Add a row. Any status but paid, pending and undecided counts as cancelled (spec/tickets.md, "Shop lists")."""
-        if status is Status.PAID:
-            self.paid_minor += amount_minor
-        elif status in {Status.UNPAID, Status.UNDECIDED}:
-            self.unpaid_minor += amount_minor
+        self.rows.append(row)
+        if row.status is Status.PAID:
+            self.paid_minor += row.amount_minor
+        elif row.is_pending:
+            self.unpaid_minor += row.amount_minor
         else:
-            self.cancelled_minor += amount_minor
-        if status is Status.CANCELLED:
-            self.refundable_minor += amount_minor
+            self.cancelled_minor += row.amount_minor
+        if row.status is Status.CANCELLED:
+            self.refundable_minor += row.amount_minor
 
 
 def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, note: Note) -> dict[bytes, ListedCredit]:
@@ -68,6 +81,7 @@ def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, no
     _check_currency(shop.columns, currency)
     positions = {row.place: row for row in shop.rows if row.place.position and not row.add_on_to}
     parse = cache(partial(_parse_credit, currency=currency))
+    shared_row = cache(CreditRow)  # Most tickets have equal rows.
     listed = dict[bytes, ListedCredit]()
     problems = list[str]()
     skipped = defaultdict[str, list[tuple[int, int]]](list)
@@ -89,7 +103,7 @@ def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, no
             skipped[_SKIPPED[status]].append((row.line, amount_minor))
         if status is not Status.TEST:
             credit = listed.setdefault(holder.ticket, ListedCredit(holder.place, holder.identity))
-            credit.add(amount_minor, status)
+            credit.add(shared_row(_row_name(row), amount_minor, status))
             if credit.paid_minor > AMOUNT_MINOR_MAX:
                 problems.append(f"{shop.unit} {row.line}: the ticket's credit is too large")
     if problems:
@@ -99,6 +113,13 @@ def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, no
         total = currency.format(sum(minor for _, minor in amounts))
         note(f"Skipped {format_count(len(amounts), 'row')} with {total}, {reason}: {lines}.")
     return listed
+
+
+def _row_name(row: ShopRow) -> str:
+    if not row.place.is_known:
+        return ""
+    # An add-on follows its ticket into another order.
+    return row.place.position if row.add_on_to else "-".join(row.place)
 
 
 def _check_currency(columns: Sequence[Column], currency: Currency) -> None:

@@ -2,6 +2,7 @@
 
 import json
 import struct
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from itertools import starmap
 from pathlib import Path
@@ -19,6 +20,9 @@ _VERSION: Final = 1
 _IDENTITY: Final = struct.Struct("16s16s")
 """A ticket and its identity. As JSON objects, 80,000 of them would take 20 MB more to read."""
 
+type CreditedRows = Mapping[str, int]
+"""The amounts that make up a ticket's published credit, by the names of their rows."""
+
 
 class Reduction(NamedTuple):
     """What a shop's newest list shows for a ticket, if less is paid than was once imported."""
@@ -26,8 +30,6 @@ class Reduction(NamedTuple):
     paid_minor: int
     covered_minor: int
     """The credit that is paid, or cancelled and still to be refunded."""
-    since: int
-    """The number of the import that last lowered `covered_minor`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +45,9 @@ class ShopOrders:
     shops: dict[bytes, str] = field(default_factory=dict)
     """Each ticket's shop, which is named by the layout of its newest list."""
     reductions: dict[bytes, Reduction] = field(default_factory=dict)
+    rows: dict[bytes, CreditedRows] = field(default_factory=dict)
+    last_import: int = 0
+    """The number of the newest import that `rows` reflects."""
 
     def place_of(self, ticket: bytes) -> Place:
         """Return an empty place if the ticket's is unknown."""
@@ -72,10 +77,16 @@ def load_orders(venue: Path) -> ShopOrders:
         }
         shops = {ticket: intern(shop) for ticket, shop in zip(places, stored.get("shops", ()), strict=False) if shop}
         reductions = {
-            bytes.fromhex(ticket): Reduction(paid_minor=int(paid), covered_minor=int(covered), since=int(since))
-            for ticket, (paid, covered, since) in stored.get("reductions", {}).items()
+            bytes.fromhex(ticket): Reduction(paid_minor=int(paid), covered_minor=int(covered))
+            for ticket, (paid, covered, *_) in stored.get("reductions", {}).items()
         }
-        return ShopOrders(places, corrected, frozenset(stored["products"]), identities, layouts, shops, reductions)
+        rows: dict[bytes, CreditedRows] = {
+            ticket: {name: int(minor) for name, minor in credited.items()}
+            for ticket, credited in zip(places, stored.get("rows", ()), strict=False)
+            if credited is not None
+        }
+        products, last_import = frozenset(stored["products"]), int(stored.get("last_import", 0))
+        return ShopOrders(places, corrected, products, identities, layouts, shops, reductions, rows, last_import)
     except FileNotFoundError:
         return ShopOrders()
     except (OSError, ValueError, LookupError, TypeError, AttributeError, struct.error) as error:
@@ -94,9 +105,11 @@ def save_orders(venue: Path, orders: ShopOrders) -> None:
         "layouts": {layout: (choices.columns, choices.is_paid) for layout, choices in orders.layouts.items()},
         "shops": [orders.shops.get(ticket) for ticket in orders.places],
         "reductions": {
-            ticket.hex(): (reduction.paid_minor, reduction.covered_minor, reduction.since)
+            ticket.hex(): (reduction.paid_minor, reduction.covered_minor)
             for ticket, reduction in orders.reductions.items()
         },
+        "rows": [orders.rows.get(ticket) for ticket in orders.places],
+        "last_import": orders.last_import,
     }
     if not directory.exists():
         make_new_directory(directory)

@@ -37,6 +37,14 @@ def refund(festival: Festival, guest: Guest, cents: int) -> None:
         festival.story.append(f"The shop refunds {euros(cents)} to {guest.name}")
 
 
+def refunded_blindly(festival: Festival, guest: Guest) -> int:
+    """Return what the office called safe to refund although a lost or revoked till had loaded it unheard."""
+    truth, office = festival.truth, festival.venue.office.name
+    gone = {device.name for device in festival.missing} | truth.cutoffs.keys()
+    unheard = (load for load in guest.of(Flow.TICKET) if load.place in gone and not truth.is_trusted(load, office))
+    return min(guest.refunded_as_safe, max(0, sum(load.amount for load in unheard)))
+
+
 def cancelled_minor(guest: Guest) -> int:
     """Return what the shop has yet to refund for cancelled credit."""
     return total(guest.of(Flow.SHOP)) - guest.credit

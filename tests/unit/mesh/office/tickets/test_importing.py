@@ -1,6 +1,10 @@
+import json
+from dataclasses import replace
+
 import pytest
 
 from gateway.office.text.tickets import books_notes, refund_rows
+from mesh.core.kinds import Kind
 from mesh.device.coverage import Coverage
 from mesh.errors import LocalError
 from mesh.limits import TICKET_LIST_ROWS_MAX
@@ -9,8 +13,10 @@ from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.importing import Tally, plan_import
 from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
 from mesh.office.tickets.shop_list import read_shop_list
+from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.rules import RULES_TICKETS
 from mesh.payments.formats.ticket_code import ticket_id
+from mesh.payments.views.night.sign_off import draft_sign_off, sign_off_entries
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.histories.tickets import KEY, TicketScene
 from tests.support.ticket_shop import CREDIT, TICKET, Position, code_of, export, order
@@ -93,20 +99,112 @@ def test_paid_credit_stays_while_an_addition_makes_its_order_pending():
     assert not shop.read(export(order("ANNAS", "50.00", "15.00", status="pending"))).has_changes
 
 
+def forget_rows(shop):
+    """Leave the record as release 0.7 wrote it."""
+    shop.orders = replace(shop.orders, rows={}, last_import=0)
+
+
+def forget_everything(shop):
+    shop.orders = ShopOrders()
+
+
+@pytest.mark.parametrize("forget", [None, forget_rows, forget_everything])
 @pytest.mark.parametrize(
-    ("credits_", "status", "kept_minor"),
+    ("credits_", "status", "after_minor"),
     [
-        ([("20.00", "canceled"), "10.00", "50.00"], "pending", 2000),
-        ([("20.00", "canceled"), "10.00", "5.00"], "pending", 500),
-        ([("20.00", "canceled"), "10.00"], "pending", 0),
-        ([("20.00", "canceled"), "10.00", "50.00"], "paid", 0),
-        (["20.00", "10.00", "50.00"], "pending", 0),
+        ([("20.00", "canceled"), "10.00", "50.00"], "pending", 1000),
+        ([("20.00", "canceled"), "10.00", "5.00"], "expired", 1000),
+        ([("20.00", "canceled"), "10.00"], "pending", 1000),
+        ([("20.00", "canceled"), ("10.00", "canceled"), "50.00"], "pending", 0),
+        ([("20.00", "canceled"), "10.00", "50.00"], "paid", 6000),
+        (["20.00", "10.00", "50.00"], "pending", 3000),
     ],
 )
-def test_import_warns_of_cancelled_credit_that_an_unpaid_addition_keeps(credits_, status, kept_minor):
-    plan = Shop().read(export(order("ANNAS", "50.00"), order("BERTS", *credits_, status=status)))
-    warnings = [note.partition(" of cancelled")[0] for note in plan.notes if "Do not refund" in note]
-    assert warnings == [f"Warning: guests keep EUR {kept_minor / 100:.2f}"] * bool(kept_minor)
+def test_unpaid_addition_does_not_keep_cancelled_credit(forget, credits_, status, after_minor):
+    shop = Shop()
+    if forget:
+        forget(shop)
+    plan = shop.read(export(order("ANNAS", "50.00"), order("BERTS", *credits_, status=status)), [CREDIT])
+    assert (shop.amounts(BERT), plan.kept_cancelled) == ([after_minor], Tally())
+
+
+ADDED_AGAIN = export(order("ANNAS", ("50.00", "canceled"), "50.00", status="pending"))
+
+
+@pytest.mark.parametrize(
+    ("first", "after_minor"), [(["50.00"], 0), ([("50.00", "canceled"), "50.00"], 5000)], ids=["old row", "new row"]
+)
+def test_only_the_record_tells_which_of_two_equal_rows_was_paid(first, after_minor):
+    """Without it, both histories leave the same logs and the same list, and the guest keeps the credit."""
+    knowing, forgetful = Shop(), Shop()
+    for shop in (knowing, forgetful):
+        assert not shop.read(export(order("ANNAS", *first))).has_changes
+    forget_rows(forgetful)
+    assert not knowing.read(ADDED_AGAIN).kept_cancelled.tickets
+    assert "guests keep EUR 50.00" in forgetful.read(ADDED_AGAIN).notes[-1]
+    assert knowing.amounts(ANNA) + forgetful.amounts(ANNA) == [after_minor, 5000]
+
+
+def test_one_import_gives_an_office_the_rows_that_it_lacked():
+    shop = Shop()
+    forget_everything(shop)
+    shop.read(export(order("ANNAS", "50.00")), [CREDIT])
+    assert shop.read(ADDED_AGAIN).lowered == {ANNA: 0}
+
+
+def test_restored_office_trusts_only_the_rows_of_tickets_that_have_not_changed():
+    shop = Shop()
+    backup = shop.orders
+    shop.read(export(order("ANNAS", ("50.00", "canceled"))))
+    shop.read(export(order("ANNAS", ("50.00", "canceled"), "50.00")))
+    shop.orders = backup
+    shop.read(ADDED_AGAIN + export(order("BERTS", ("20.00", "canceled"), "10.00", "20.00", status="pending")))
+    assert shop.amounts() == [5000, 1000]
+
+
+def test_rows_of_partial_exports_add_up_but_are_not_refunded_unseen():
+    shop = Shop()
+    ticket, _, _, added = order("BERTS", "20.00", "10.00", "40.00")
+    assert (shop.read(export([ticket, added])).absent, shop.amounts(BERT)) == (Tally(2, 8000), [7000])
+    shop.end_event()
+    assert safe_orders(shop) == []
+    shop.read(export([ticket, added._replace(status="canceled")]))
+    assert shop.amounts(BERT) == [3000]
+
+
+def test_cancelled_row_that_was_never_paid_does_not_explain_an_absent_one():
+    ticket, _, added = order("ANNAS", "50.00", ("50.00", "canceled"))
+    assert not Shop().read(export([ticket, added])).has_changes
+
+
+def test_rows_that_were_merged_or_renumbered_by_a_split_are_not_added_up():
+    shop = Shop()
+    assert not shop.read(export(order("BERTS", "30.00"))).has_changes
+    shop.read(group())
+    renumbered = (
+        Position("SPLIT", 2, TICKET, "75.00", split_from="GROUP"),
+        Position("SPLIT", 4, CREDIT, "50.00", "paid", 2),
+    )
+    assert not shop.read(export(renumbered, has_pseudonyms=True)).raised
+
+
+def test_list_without_positions_keeps_the_rows_if_it_changes_nothing():
+    shop = Shop()
+    assert not shop.read(f"code;credit\n{code_of('ANNAS')};50\n".encode()).has_changes
+    assert shop.read(ADDED_AGAIN).lowered == {ANNA: 0}
+
+
+def test_list_without_positions_withdraws_what_only_a_cancelled_row_explains():
+    rows = f"code;credit;status\n{code_of('ANNAS')};50;cancelled\n{code_of('ANNAS')};70;pending"
+    assert Shop().read(rows.encode()).lowered == {ANNA: 0}
+
+
+def test_record_of_release_0_7_is_read(tmp_path):
+    stored = {"version": 1, "places": {ANNA.hex(): ["ANNAS", "1"]}, "corrected": {}, "products": ["12"]}
+    (tmp_path / "tickets").mkdir()
+    (tmp_path / "tickets/orders.json").write_text(json.dumps(stored | {"reductions": {ANNA.hex(): [0, 5000, 2]}}))
+    orders = load_orders(tmp_path)
+    assert (orders.reductions, orders.rows) == ({ANNA: (0, 5000)}, {})
 
 
 def test_plain_list_lowers_an_amount_that_it_states():
@@ -372,7 +470,7 @@ def safe_orders(shop, fate=Fate.NEVER_LOADED):
 
 @pytest.mark.parametrize("loaded", ["ANNAS", "MOVED"])
 @pytest.mark.parametrize("withdraw_absent", [False, True])
-def test_moved_ticket_is_not_both_loaded_and_refunded(loaded, withdraw_absent):
+def test_moved_ticket_is_refunded_only_where_it_is_paid_and_not_loaded(loaded, withdraw_absent):
     shop = Shop()
     orders = [order("MOVED", "50.00"), order("BERTS", "30.00")]
     if loaded == "ANNAS":
@@ -382,11 +480,13 @@ def test_moved_ticket_is_not_both_loaded_and_refunded(loaded, withdraw_absent):
         shop.load(ticket_id(KEY, code_of("MOVED")), shop.gates[0])
     shop.read(export(*orders, order("LATER", "50.00")))
     shop.end_event()
-    assert (safe_orders(shop), safe_orders(shop, Fate.WITHDRAWN)) == (["BERTS", "LATER"], [])
+    refunded = ["BERTS", "LATER", "MOVED"] if loaded == "ANNAS" else ["BERTS", "LATER"]
+    assert (safe_orders(shop), safe_orders(shop, Fate.WITHDRAWN)) == (refunded, [])
 
 
-@pytest.mark.parametrize(("spent_minor", "safe"), [(0, ["BERTS", "MOVED"]), (100, ["BERTS"])])
-def test_moved_credit_is_safe_once_its_old_load_is_deducted(spent_minor, safe):
+@pytest.mark.parametrize(("spent_minor", "borne_minor"), [(0, []), (100, [100])])
+def test_refund_that_may_be_of_a_moved_ticket_costs_only_what_its_old_load_spent(spent_minor, borne_minor):
+    """A guest who moved a loaded ticket leaves the same lists as one who was refunded, and another who bought."""
     shop = Shop()
     band = shop.load(ANNA, shop.gates[0]).band
     shop.read(export(order("MOVED", "50.00"), order("BERTS", "30.00")), withdraw_absent=True)
@@ -394,19 +494,8 @@ def test_moved_credit_is_safe_once_its_old_load_is_deducted(spent_minor, safe):
     if spent_minor:
         band.sell(shop.bar, spent_minor)
     shop.end_event()
-    assert (safe_orders(shop), safe_orders(shop, Fate.CANCELLED)) == (safe, [])
-
-
-def test_cancellation_of_moved_credit_is_unsafe_while_the_old_code_can_load():
-    shop = Shop()
-    for status in ("paid", "canceled"):
-        shop.read(export(order("MOVED", "50.00", status=status), order("BERTS", "30.00", status=status)))
-    for gate in shop.gates:
-        shop.acknowledge(gate)
-    assert shop.items(Fate.WITHDRAWN) == [
-        ("BERTS", 3000, MAY_BE_REBOOKED),
-        ("MOVED", 5000, "it may have been loaded with another ticket"),
-    ]
+    assert (safe_orders(shop), safe_orders(shop, Fate.CANCELLED)) == (["BERTS", "MOVED"], [])
+    assert [minor for *_, minor in read_books(shop.holdings(), shop.orders).uncovered] == borne_minor
 
 
 @pytest.mark.parametrize(
@@ -443,6 +532,23 @@ def test_cancellation_is_safe_if_only_another_shop_has_sold_since():
     shop.read(export(order("ANNAS", "50.00", status="canceled"), order("BERTS", "30.00")))
     shop.end_event()
     assert safe_orders(shop, Fate.WITHDRAWN) == ["ANNAS"]
+
+
+@pytest.mark.parametrize("has_loaded", [False, True])
+def test_lost_till_holds_back_no_refund_once_the_closing_is_complete(has_loaded):
+    """Whether or not it loaded the ticket, the office has the same entries."""
+    shop = Shop()
+    lost = shop.gates.pop()
+    shop.logs.remove(lost)
+    if has_loaded:
+        shop.load(ANNA, lost)
+    shop.office.append(Kind.DEVICE, lost.device.certificate.der)
+    shop.sign(sign_off_entries(draft_sign_off(shop.holdings().views, lost.device.certificate, SignOffType.LOST)))
+    shop.read(export(order("ANNAS", "50.00"), order("BERTS", "20.00", "10.00", status="canceled")))
+    assert safe_orders(shop) + safe_orders(shop, Fate.WITHDRAWN) == []
+    shop.end_event()
+    assert (safe_orders(shop), safe_orders(shop, Fate.WITHDRAWN)) == (["ANNAS"], ["BERTS"])
+    assert "at most EUR 80.00" in " ".join(books_notes(read_books(shop.holdings(), shop.orders)))
 
 
 def test_refunds_need_a_complete_list_from_each_shop():

@@ -215,12 +215,13 @@ def test_released_supplement_kind_never_has_the_new_method(scene):
             definition.read_valid(supplement.encode(), genesis, VENUE.root)
 
 
-def test_lost_till_makes_refunds_unsafe_even_after_another_was_chosen_to_load(scene):
+def test_lost_till_delays_refunds_even_after_another_was_chosen_to_load(scene):
     scene.edit(ticket_tills="Gate B")
     scene.publish({FIRST: 0, SECOND: 0}, is_withdrawal=True)
     scene.acknowledge(scene.gates[1])
     books = read_books(scene.holdings(revocations=[VENUE.revocation(scene.gates[0].device)]), ShopOrders())
-    assert {item.obstacle for item in books.items} == {"a lost or revoked till may have loaded it: Gate A"}
+    (obstacle,) = {item.obstacle for item in books.items}
+    assert obstacle == "the closing is not complete, and a lost or revoked till may have loaded it: Gate A"
 
 
 def test_credit_that_was_cancelled_after_loading_is_held_and_charged_like_a_duplicate(scene):
@@ -270,6 +271,12 @@ def test_exposure_counts_a_lost_till(scene):
         sign_off_entries(draft_sign_off(scene.holdings().views, scene.gates[1].device.certificate, SignOffType.RETIRED))
     )
     assert ticket_exposure(scene.holdings().views).total_minor == 7000
+
+
+def test_exposure_counts_the_refund_if_every_till_that_may_load_is_lost(scene):
+    scene.edit(ticket_tills="Gate A")
+    exposure = ticket_exposure(scene.holdings(revocations=[VENUE.revocation(scene.gates[0].device)]).views)
+    assert (exposure.tills, exposure.per_ticket_minor, exposure.total_minor) == (1, 5000, 7000)
 
 
 @pytest.mark.parametrize("sold_minor", [0, 700])
