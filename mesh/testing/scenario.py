@@ -36,8 +36,7 @@ from mesh.core.encoding import decode_text
 from mesh.core.text import suggest_name
 from mesh.errors import LocalError
 from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
-from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
-from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.entries.rules import RULES_LATEST, RULES_SELLING
 from mesh.replication.overlay import LINKS_WANTED
 
 
@@ -322,7 +321,7 @@ class Scenario:
     @property
     def earlier_rules(self) -> range:
         """The versions from which `upgrade_rules` can start."""
-        return range(RULES_INITIAL, self.rules)
+        return range(RULES_SELLING, self.rules)
 
 
 def sample_scenario(scenario: Scenario, seed: int) -> Scenario:
@@ -400,26 +399,19 @@ def validate_scenario(scenario: Scenario) -> None:
 
 
 def _check_rules(scenario: Scenario) -> None:
-    if scenario.rules not in range(RULES_INITIAL, RULES_LATEST + 1):
+    if scenario.rules not in range(RULES_SELLING, RULES_LATEST + 1):
         raise BadScenario(
-            f"rules must be a version of the accounting rules from {RULES_INITIAL} to {RULES_LATEST}, not "
+            f"rules must be a version of the accounting rules from {RULES_SELLING} to {RULES_LATEST}, not "
             f"{scenario.rules}; omit it for the newest"
         )
     if scenario.actions.get(OperatorAction.UPGRADE_RULES.value) and not scenario.earlier_rules:
-        raise BadScenario(f"upgrade_rules needs rules above {RULES_INITIAL}: rules is the version after the upgrade")
+        raise BadScenario(f"upgrade_rules needs rules above {RULES_SELLING}: rules is the version after the upgrade")
 
 
 def _check_credit_faults(scenario: Scenario) -> None:
     """Refuse a fault that could never fire, however long the run."""
-    returns_deposits = rules_of(scenario.rules).returns_deposits
-    if scenario.faults.get(Fault.TORN_RETURN.value):
-        if not returns_deposits:
-            raise BadScenario(f"torn_return needs newer rules: bars return no deposits under version {scenario.rules}")
-        if not scenario.people.holds_again:
-            raise BadScenario("torn_return needs people.holds_again above 0: the guest must tap again")
-    tills = sum(zone.tills for zone in scenario.zones)
-    if scenario.faults.get(Fault.LATE_CREDIT.value) and not returns_deposits and tills < 2:
-        raise BadScenario(f"late_credit needs two tills: bars return no deposits under version {scenario.rules}")
+    if scenario.faults.get(Fault.TORN_RETURN.value) and not scenario.people.holds_again:
+        raise BadScenario("torn_return needs people.holds_again above 0: the guest must tap again")
 
 
 def _check_outage(scenario: Scenario) -> None:

@@ -116,10 +116,7 @@ def give_back_text(basket: Basket, currency: Currency, abilities: Abilities) -> 
     if method is not None:
         amount = currency.format(basket.amount_minor)
         return prompts.method_prompt(HANDLERS[method].refund_instruction, method, amount, abilities)
-    is_barred = (
-        basket.operation is Operation.REFUND and abilities.has_antenna and not abilities.can_tap(Operation.REFUND)
-    )
-    return prompts.NOT_ONTO_WRISTBAND if is_barred else prompts.over_limit(basket, abilities)
+    return prompts.over_limit(basket, abilities)
 
 
 def with_cash_text(staff: str, basket: Basket, currency: Currency) -> str:

@@ -23,7 +23,6 @@ from reader.wristbands.order_checks import next_tap
 OPEN_DRAWER: Final = with_console_text(
     _("The drawer is not open yet."), "Open the drawer first: enter the float, like 'float 100'."
 )
-NOT_ONTO_WRISTBAND: Final = _("Refund in cash: this bar cannot credit wristbands.")
 CANCELLATION: Final = _("Lift and tap the wristband that paid. If it is gone, cancel again.")
 """A wristband that has just paid may still be on the reader, which ignores it until it has left."""
 RECONNECT: Final = _("Reconnect the NFC reader, or cancel.")
@@ -35,11 +34,6 @@ def armed_prompt(order: str, operation: Operation, abilities: Abilities) -> str:
     """Return the instruction for an order that no wristband can settle here. `order` names it."""
     if operation not in PAYS_GUEST:
         text = _("{order}: take the payment and {choose}, or cancel.")
-    elif abilities.has_antenna:
-        text = _(
-            "{order}: refund the guest and {choose}, or cancel and send the guest to a till. This bar cannot credit "
-            "wristbands."
-        )
     else:
         text = _("{order}: refund the guest and {choose}, or cancel.")
     choose, drawer = _other_ways(operation, abilities)
@@ -60,8 +54,6 @@ def rest_prompt(operation: Operation, abilities: Abilities) -> str:
         text = RECONNECT if abilities.is_antenna_lost else _("Cancel, and send the guest to another register.")
     elif operation not in PAYS_GUEST:
         text = _("Take the payment and {choose}.")
-    elif abilities.has_antenna:
-        text = _("Refund the guest and {choose}. This bar cannot credit wristbands.")
     else:
         text = _("Refund the guest and {choose}.")
     return sentences(text.format(choose=choose), drawer)
@@ -104,18 +96,6 @@ def method_prompt(instruction: str, method: PaymentMethod, amount: str, abilitie
         return sentences(instruction, OPEN_DRAWER)
     text = _("{payment} cannot be refunded now.").format(payment=handler.amount_text.format(amount=amount))
     return sentences(text, capitalise(with_full_stop(obstacle)))
-
-
-def uncovered_rest(basket: Basket, currency: Currency, abilities: Abilities) -> str:
-    """Warn before the first tap of a refund if it exceeds what was paid, and the rest cannot go onto a wristband."""
-    order = basket.order
-    if order is None or basket.operation is not Operation.VOID or abilities.can_tap(Operation.REFUND):
-        return ""
-    rest_minor = sum(due.amount_minor for due in order.refunds_due) - order.remaining_minor
-    if rest_minor <= 0 or not abilities.has_antenna:
-        return ""
-    text = _("Afterwards, refund the other {amount} in cash: this bar cannot credit wristbands.")
-    return text.format(amount=currency.format(rest_minor))
 
 
 def cannot_charge(operation: Operation, abilities: Abilities) -> str:

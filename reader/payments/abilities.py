@@ -58,8 +58,7 @@ class Abilities:
 
     def can_tap(self, operation: Operation) -> bool:
         """Like :meth:`can_start`, but include the refund of an order's returned deposits."""
-        returns_deposits = self.terms is not None and self.terms.returns_deposits
-        return self.can_start(signed_operation(operation, self.roles) if returns_deposits else operation)
+        return self.can_start(signed_operation(operation, self.roles))
 
     def tap_obstacle(self, operation: Operation) -> str:
         """Return the reason why :meth:`can_start` is false, or an empty string."""

@@ -12,7 +12,6 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.messages import _
 from mesh.payments.entries.allowance_notice import NOTICE_BODY
-from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.ticket_tills import lost_tills, tills_in_service
@@ -25,8 +24,6 @@ ANSWER_TIMEOUT_S: Final = 3.0
 
 async def prepare_allowance(device: Device) -> None:
     """Notify the other tills, and wait briefly for their answers. Raise `RegisterError` if none may be given."""
-    if not rules_of(device.views.money_rules()).has_allowances:
-        raise RegisterError(_("ask the office to upgrade the accounting rules: allowances need version 7"))
     if own_trader(device):
         raise RegisterError(_("use one of the organiser's tills: a trader's till gives no allowances"))
     # A notice restricts every payout for good, so publish none that is known to stay unanswered.

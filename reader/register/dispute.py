@@ -13,7 +13,6 @@ from mesh.payments.entries.reimbursement import ReimbursementBody
 from mesh.payments.entries.tap_body import AbortBody
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.formats.currency import Currency
-from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.payments.service.notice_text import author_name
 from mesh.payments.views.wristbands.account import Reimbursement, WristbandAccount
@@ -52,7 +51,7 @@ async def reimburse_side(
     if existing is not None and any(tap.tap_id == existing.tap_id for tap in side.taps):
         return False
     left_minor = cap_left_minor(account, side.consumed, document.caps.copy_minor)
-    amount_minor = min(_spent_minor(account, side, document.rules), left_minor)
+    amount_minor = min(_spent_minor(account, side), left_minor)
     drafts: list[EntryDraft] = []
     if existing is not None:
         if outgoing_reissues(account) and amount_minor < existing.amount_minor:
@@ -74,9 +73,7 @@ async def reimburse_side(
     return bool(drafts)
 
 
-def _spent_minor(account: WristbandAccount, side: SpendBranch, rules: int) -> int:
-    if not rules_of(rules).disputes_single_taps:
-        return side.took_minor
+def _spent_minor(account: WristbandAccount, side: SpendBranch) -> int:
     return reimbursable_minor(account, disputable_taps(account, side.consumed, side.taps))
 
 
@@ -93,7 +90,7 @@ def reimbursement_text(device: Device, card: bytes, currency: Currency) -> str:
     total_minor = sum(grant.amount_minor for grant in grants)
     own = {record for signed in account.decisions for record in signed.body.own}
     sides = [replace(side, taps=tuple(tap for tap in side.taps if tap.written not in own)) for side in sides]
-    excess_minor = max(0, sum(_spent_minor(account, side, account.rules) for side in sides) - total_minor)
+    excess_minor = max(0, sum(_spent_minor(account, side) for side in sides) - total_minor)
     if not total_minor:
         return ""
     text = _("This includes {amount} reimbursed by the venue for the copy's purchases").format(

@@ -25,7 +25,6 @@ from mesh.limits import FISCAL_STOP_S, FISCAL_URGE_S, FISCAL_WARN_S, UNSENT_BYTE
 from mesh.messages import _, sentences
 from mesh.payments.entries.health import Fault, FaultCode
 from mesh.payments.formats.fiscal_mark import FiscalMark, FiscalState
-from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.shell.system.files import read_file, replace_file
 from mesh.shell.system.log_levels import Level
@@ -70,12 +69,7 @@ class FiscalDeadline:
         unsent, ack = self._refresh()
         device = self._device
         # Each office refuses this, but two may not have heard of each other's change.
-        if (
-            unsent is not None
-            and rules_of(device.views.money_rules()).has_bars
-            and device.night
-            and trader_at(device, device.night.number, device.bar or "")
-        ):
+        if unsent is not None and device.night and trader_at(device, device.night.number, device.bar or ""):
             return _("Call the office: a trader cannot sell here, because sales are reported as the organiser's.")
         if unsent is None or self._urgency(unsent, ack) < Urgency.STOP:
             return None

@@ -17,7 +17,6 @@ from mesh.messages import _
 from mesh.payments.entries.receipt_print import COPY_MAX, PrintBody
 from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody
 from mesh.payments.formats.currency import Currency
-from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formatting.labels import format_local_time
 from mesh.payments.running.device import Device
 from mesh.payments.views.config.automerge_document import FiscalCountry
@@ -81,7 +80,7 @@ class ReceiptIssuer:
     async def require_own_sale(self, nonce: bytes, recorded: RecordedSale | None = None) -> None:
         """Refuse a refund or void that would count, with its VAT, for another seller than the one who has the sale."""
         device = self._device
-        if device.night and rules_of(device.views.money_rules()).has_bars and device.views.assignments.trusted():
+        if device.night and device.views.assignments.trusted():
             recorded = recorded or await self.find_sale(
                 await scan_own_entries(device, partial(find_receipt_number, nonce))
             )

@@ -113,10 +113,8 @@ class TapVenue(Protocol):
         """Return True if a trusted device has read this record, but no entry commits or aborts its tap."""
         ...
 
-    def unexplained_records(
-        self, card: bytes, on_chip: Sequence[bytes], roles: frozenset[Role], *, is_torn: bool
-    ) -> Sequence[bytes]:
-        """Return the records that a device with these roles logs, given the current one and any previous one."""
+    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes], *, is_torn: bool) -> Sequence[bytes]:
+        """Return the records that this device logs, given the current one and any previous one."""
         ...
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:

@@ -24,9 +24,6 @@ class VenueTerms:
     cash_rounding_minor: int = NO_ROUNDING
     chip_keys: ChipKeys | None = None
     """This device's keys for keyed wristbands; None until the event has distributed any."""
-    returns_deposits: bool = False
-    """True if the event's rules let every reader credit returned deposits."""
-    caps_all_returns: bool = False
 
     @property
     def limits(self) -> OfflineLimits:
@@ -35,4 +32,4 @@ class VenueTerms:
     @property
     def caps(self) -> Caps:
         """The limits that also apply online."""
-        return self.stated.caps(self.per_tap_cap_minor, caps_all_returns=self.caps_all_returns)
+        return self.stated.caps(self.per_tap_cap_minor, caps_all_returns=True)

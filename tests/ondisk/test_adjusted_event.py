@@ -84,6 +84,7 @@ def test_remaining_credit_loads_once_and_every_guest_is_paid_once(event, tmp_pat
     names = ("paid_in", "sold", "bank_payouts", "paid_by_hand", "expired", "lost", "owed")
     signed = sum(PAID_OUT[guest] for guest in ("ann", "cem", "deb", "fay"))
     assert totals(event, *names) == [16000, 2400 - 300, signed, 1500, 500, 400 - 200, 2000 + 800 + 1100]
+    event.switch_rules()
     event.open()
     event.open_page()
     event.publish("night", "end-event", "--undo", peer_option(event.bar))  # An ended event loads no ticket credit.

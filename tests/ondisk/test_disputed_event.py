@@ -105,6 +105,7 @@ def test_night_shows_each_amount_once(event):
 
 @pytest.mark.full
 def test_second_night_continues(event):
+    event.switch_rules("bar-a", "till")
     service = event.enter_context(start_settlement(event.directory / "settlement"))
     gateway = event.enter_context(start_gateway(event.directory / "gateway", port_of(service)))
     bar, till = Reader(event.directory / "bar-a", event), Reader(event.directory / "till", event)

@@ -79,6 +79,7 @@ def test_restored_office_exports_the_same_files_and_pays_only_the_late_claim(eve
 
 def test_keyed_wristband_still_pays_unless_it_was_paid_out(event, tmp_path):
     assert decode_array((tmp_path / "cem").read_bytes(), bytes_max=2**20)[0] == 2, "the image's version"
+    event.switch_rules()
     event.open()
     event.bar.kill()
     bar = Reader(tmp_path / "bar", event)

@@ -62,6 +62,7 @@ def test_closing_accepts_the_kept_top_up_although_the_next_has_the_same_amount(e
 def test_laptop_starts_without_the_office_and_declines_outdated_wristbands(event, recorded):
     assert len(read_bodies(find_laptop(event), Kind.TAP)) == 1, "it has only its own top-up"
     assert has_confirmed_standing(find_laptop(event))
+    event.switch_rules(find_laptop(event))
     laptop = open_laptop(event, recorded["code"])
     laptop.type("open", "opened")
     for wristband in ("ann-copy", "cem-lost"):

@@ -109,22 +109,19 @@ def test_office_reports_have_the_correct_totals_and_rewrite_no_entry(event, tmp_
 
 
 @pytest.mark.full
-def test_register_sells_on_and_settles(event):
+def test_register_counts_and_settles_although_its_rules_are_too_old_to_sell(event):
     before = signed_entries(event)
     event.open()
     event.type("float 201", "drawer")
-    assert event.tap("order fries", "second") == 2000 - 440
-    event.type("back 1 1 beer")
-    assert event.tap("wristband", "first") == 5000 - 1400 + 300 + 1000 + 500
-    event.type("order beer")
-    assert event.type("cash", "paid")["receipt"] == 11
-    closed = event.type("count 208", "report")
+    for order in ("order fries", "back 1 1 beer"):
+        assert "too old to sell" in event.type(order, "refused")["reason"]
+    closed = event.type("count 201", "report")
     event.wait_until_settled()
 
-    assert (closed["z"], *amounts(closed["drawer"], "top_ups", "opening_difference", "difference")) == (4, 1000, 0, 0)
+    assert (closed["z"], *amounts(closed["drawer"], "top_ups", "opening_difference", "difference")) == (4, 0, 0, 0)
     assert all(day["ties_out"] for day in event.report("report", "bar"))
     (shown,) = event.report("settlement show", "settlement")
-    assert (shown["balanced"], shown["sold"][0]["owed_minor"]) == (True, 1800 + 440 - 500)
-    assert amounts(shown["cash"][0]["shifts"][3], "expected", "counted") == [20_800, 20_800]
+    assert (shown["balanced"], shown["sold"][0]["owed_minor"]) == (True, 1800)
+    assert amounts(shown["cash"][0]["shifts"][3], "expected", "counted") == [20_100, 20_100]
     event.run("settlement", "verify", "--dir", event.directory / "settlement")
     assert all(earlier < later for earlier, later in zip(before, signed_entries(event), strict=True))

@@ -49,6 +49,7 @@ def test_only_the_dead_letter_is_sent_again_and_the_register_continues(event):
     eventually(lambda: not event.report("gateway dead-letters", LEDGER))
 
     ledger.first("phone_uplink")
+    event.switch_rules(REGISTER)
     event.start_reader(REGISTER, peer_option(ledger))
     assert event.tap("sale 4", "ann") == 700
     eventually(lambda: event.report("settlement show", LEDGER)[0]["sales_minor"] == 2300)

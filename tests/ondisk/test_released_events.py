@@ -97,6 +97,7 @@ def test_parcels_left_on_a_phone_deliver_every_log(event):
 
 
 def test_open_day_continues_and_new_sales_are_settled_and_acknowledged(event):
+    event.switch_rules()
     event.open()
     event.type("status", "status")  # The reader loads its fiscal state after `ready`, but before it takes input.
     assert json.loads(event.run("status", event.directory / "bar", "--json"))["fiscal"]["sent_receipt"] == 7
@@ -119,6 +120,7 @@ def test_backend_table_keeps_its_rows_and_receives_new_ones(event, require_progr
         backend.execute((event.directory / "backend.sql").read_text(encoding="utf-8"))
         recorded = set(backend.execute("SELECT * FROM tapmesh_tap"))
         assert len(recorded) == 4
+        event.switch_rules()
         event.open(backend.address())
         event.tap("order beer", "ntag213")
         eventually(lambda: backend.execute("SELECT sum(amount) FROM tapmesh_tap WHERE account = 'sales'") == [(1800,)])
@@ -135,6 +137,7 @@ def test_backend_keeps_its_itemised_sales_and_receives_new_ones(event, require_p
         backend.execute((event.directory / "backend.sql").read_text(encoding="utf-8"))
         recorded = set(backend.execute("SELECT s::text FROM tapmesh_sale s WHERE venue_id IS NOT NULL"))
         assert len(recorded) == 7
+        event.switch_rules()
         event.open(f"sales+{backend.address()}")
         event.tap("order beer", "ntag213")
         eventually(lambda: backend.execute("SELECT count(*) FROM tapmesh_sale") == [(8,)])

@@ -113,6 +113,7 @@ def sell_second_night(event):
 def test_each_void_counts_once_at_its_bar_and_every_guest_is_paid_once(event, tmp_path):
     assert owed_to_bars(event) == FIRST_NIGHT
     assert totals(event, *TOTALS) == [8000, 0, 0, 8000 - sum(FIRST_NIGHT.values())]
+    event.switch_rules("bar", "mobile", "kiosk")
     event.open()
     sell_second_night(event)
     event.wait_until_complete(1)

@@ -112,6 +112,7 @@ def sell_at_truck(mobile):
 def test_both_bars_sell_again_and_every_guest_is_paid_once(event, tmp_path):
     assert totals(event, *TOTALS) == [8000, 850 + 900 - 200, PAID_OUT["ann"], 0, 3000 + PAID_OUT["cem"]]
     event.numbers = json.loads((tmp_path / "office.json").read_bytes())["numbers"]
+    event.switch_rules("bar", "mobile", "gate")
     event.open()
     mobile, gate = (event.start_register(device, *event.network) for device in ("mobile", "gate"))
     event.publish("night", "end-event", "--undo", *(peer_option(register.bar) for register in (event, mobile, gate)))

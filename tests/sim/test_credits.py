@@ -1,14 +1,11 @@
-"""Cup returns, carry-over and an upgrade of the rules in the venue simulator, and proof that its checks see them."""
+"""Cup returns and carry-over in the venue simulator, and proof that its checks see them."""
 
 import pytest
 
 from gateway.settlement.accounting.ledger import CONTRA_ACCOUNT, Account
 from mesh.core.kinds import Operation
-from mesh.payments.entries.rules import RULES_LATEST
 from mesh.testing.venue_sim.credit_faults import CREDIT_MINOR, CreditFaults
-from mesh.testing.venue_sim.office import SimOffice
 from mesh.testing.venue_sim.wristband import wristband_id_of
-from mesh.testing.virtual.coroutines import run_coroutine
 from tests.sim.episodes import BAR, FOREST_BAR, TILL, open_episode
 
 
@@ -53,25 +50,6 @@ def test_late_credit_follows_two_replacements_and_is_paid_out(episode):
     episode.tap(TILL, Operation.PAYOUT)
     assert episode.violations() == []
     assert episode.world.truth.drawers[TILL].cash_minor == 2000 - 2300
-
-
-def test_upgrade_of_the_rules_carries_a_credit_over_and_lets_bars_take_cups():
-    with open_episode(rules=5) as episode:
-        episode.tap(TILL, Operation.TOP_UP, 2000)
-        assert episode.tap(BAR, Operation.DEPOSIT_RETURN, 300) is None
-        episode.tap(FOREST_BAR, Operation.SALE, 500)
-        episode.disconnect_forest()
-        assert episode.tap(FOREST_BAR, Operation.VOID) == 500
-        episode.replace_wristband()
-        assert episode.violations() == []
-        assert balance(episode) == 1500
-
-        office = SimOffice(episode.world, episode.world.office)
-        run_coroutine(office.upgrade_rules(RULES_LATEST), lambda: True, lambda _: None)
-        assert episode.violations() == []
-        assert balance(episode) == 2000
-        assert episode.tap(BAR, Operation.DEPOSIT_RETURN, 300) == 300
-        assert episode.violations() == []
 
 
 def test_credit_that_stays_on_the_old_wristband_is_reported(episode, monkeypatch):

@@ -76,10 +76,10 @@ def test_passing_run_prints_its_statistics(quick: str, outcome: SimulationResult
 
 def test_report_names_the_rules_before_and_after_an_upgrade(tmp_path):
     path = tmp_path / "upgrade.toml"
-    path.write_text(f"rules = 2\n{QUICK}\n[actions]\nupgrade_rules = 1\n", encoding="utf-8")
+    path.write_text(f"rules = 8\n{QUICK}\n[actions]\nupgrade_rules = 1\n", encoding="utf-8")
     done = run(str(path))
     assert done.exit_code == 0
-    assert "rules       version 2, raised from 1 during the run" in done.stdout
+    assert "rules       version 8, raised from 7 during the run" in done.stdout
 
 
 def test_seed_option_overrides_the_file(quick: str, outcome: SimulationResult) -> None:

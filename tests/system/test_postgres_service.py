@@ -70,6 +70,7 @@ def test_migrated_ledger_gives_the_same_reports_and_continues(event, database_ad
     assert not (home / "settlement.db").exists()
     assert reports(home) == reports(twin)
 
+    event.switch_rules()
     event.open()
     event.tap("order beer", "ntag213")
     event.wait_until_settled()
@@ -103,6 +104,7 @@ def test_restored_ledger_begins_an_epoch_and_gets_the_later_sales(event, databas
     home, backup = event.directory / "settlement", event.directory / "backup"
     use_database(home, database_address)
     run_ok(SETTLEMENT, "migrate", "--dir", home)
+    event.switch_rules()
     event.open()
     if method == "pg_dump":
         subprocess.run([server_programs() / "pg_dump", "-Fc", "--file", backup, database_address], check=True)
@@ -142,6 +144,7 @@ def test_promotion_of_a_lagging_replica_is_repaired_unattended(event, require_pr
         use_database(home, server.address())
         run_ok(SETTLEMENT, "migrate", "--dir", home)
         before = ledger_report(home)["sales_minor"]
+        event.switch_rules()
         event.open()
         replica.lag()
         event.tap("order beer", "ntag213")

@@ -25,6 +25,7 @@ RULES_BANK_PAYOUTS: Final = INTRODUCED_IN["has_bank_payouts"]
 RULES_ADJUSTMENTS: Final = INTRODUCED_IN["has_adjustments"]
 RULES_TICKETS: Final = INTRODUCED_IN["has_tickets"]
 RULES_PAYOUT_CORRECTIONS: Final = INTRODUCED_IN["corrects_payouts"]
+RULES_SELLING: Final = INTRODUCED_IN["may_sell"]
 RULES_REFUNDS: Final = INTRODUCED_IN["has_manager_refunds"]
 
 

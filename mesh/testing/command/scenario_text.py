@@ -11,10 +11,10 @@ def as_toml(scenario: Scenario) -> str:
     """Return TOML that :func:`mesh.testing.scenario.parse_scenario` parses into an equal scenario.
 
     >>> from mesh.testing.scenario import ZoneConfig
-    >>> print(as_toml(Scenario("small", (ZoneConfig("north", readers=1),), seed=17, rules=6)))
+    >>> print(as_toml(Scenario("small", (ZoneConfig("north", readers=1),), seed=17, rules=7)))
     name = "small"
     seed = 17
-    rules = 6
+    rules = 7
     <BLANKLINE>
     [[zones]]
     name = "north"

@@ -2,7 +2,6 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import BLANK
@@ -10,9 +9,6 @@ from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.testing.invariants.audit import DEBITS
 from mesh.testing.venue_sim.ground_truth import ObservedPayment
 from mesh.testing.venue_sim.world import World
-
-VERSIONS_WITHOUT_CARRY_OVER: Final = range(1, 6)
-"""From docs/spec/earlier-rules.md. The product's own table of versions is under test."""
 
 
 def check_balances(world: World, view: WristbandsView, band_ids: Iterable[bytes]) -> Iterator[str]:
@@ -39,7 +35,6 @@ class BalanceOracle:
 
     def __init__(self, world: World, view: WristbandsView) -> None:
         self._view = view
-        self._carries_over = world.truth.rules not in VERSIONS_WITHOUT_CARRY_OVER
         self._observed: defaultdict[bytes, dict[bytes, ObservedPayment]] = defaultdict(dict)
         """Payments by wristband id and tap id. A reissue is listed under both of its wristbands."""
         for tap_id, paid in world.truth.paid.items():
@@ -75,7 +70,7 @@ class BalanceOracle:
                 _, carried_minor = previous
                 total_minor += paid.amount_minor + carried_minor
         # An overdraft stays behind, because a finder may have caused it.
-        if not is_replaced or not self._carries_over or total_minor <= 0:
+        if not is_replaced or total_minor <= 0:
             return total_minor, 0
         if self._has_gap(band_id):
             return None

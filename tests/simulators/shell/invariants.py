@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.entry import Position, decode_entry, entry_id
-from mesh.core.kinds import Kind, Operation, Role
+from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.card_refund import CardRefund
 from mesh.payments.entries.tap_body import TapBody, decode_abort, decode_tap
 from mesh.payments.entries.transaction import CREDITS, HASH_PREFIX_BYTES
@@ -200,10 +200,8 @@ class MonitoredVenue:
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         return self._inner.is_unposted_write(card, record_hash)
 
-    def unexplained_records(
-        self, card: bytes, on_chip: Sequence[bytes], roles: frozenset[Role], *, is_torn: bool
-    ) -> Sequence[bytes]:
-        return self._inner.unexplained_records(card, on_chip, roles, is_torn=is_torn)
+    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes], *, is_torn: bool) -> Sequence[bytes]:
+        return self._inner.unexplained_records(card, on_chip, is_torn=is_torn)
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._inner.voucher_uses(number)

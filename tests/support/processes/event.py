@@ -5,7 +5,15 @@ import subprocess
 from contextlib import ExitStack
 
 import psycopg
+import trio
 
+from mesh.core.enrolment import encode_bootstrap_bundle, parse_bootstrap_bundle
+from mesh.office.venue import build_bootstrap, edit_document, read_config
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.views.config.automerge_document import ConfigEdit
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.storage.bootstrap import import_bootstrap
 from tests.support.hardware.wristbands import until_gone
 from tests.support.paths import TREE
 from tests.support.processes.commands import CARD_TERMINAL, TAPMESH
@@ -41,6 +49,18 @@ class Event(ExitStack):
             f"--card-terminal=127.0.0.1:{terminal.until('listening')['port']}",
         )
         self.bar, _ = self.start("reader", "bar", "--no-mdns", *LISTEN, *links, "--phones", "127.0.0.1:0")
+
+    def switch_rules(self, *registers):
+        """Give an event that is too old to sell the newest rules, without waiting for its devices to report.
+
+        The registers must be stopped. They get the change from a file, and pass it on to the other devices.
+        """
+        office = self.directory / "office"
+        if not rules_of(read_config(office).rules).may_sell:
+            trio.run(edit_document, office, ConfigEdit(rules=RULES_LATEST))
+            bundle = parse_bootstrap_bundle(encode_bootstrap_bundle(trio.run(build_bootstrap, office)))
+            for register in registers or ["bar"]:
+                import_bootstrap(load_identity(self.directory / register), bundle)
 
     def type(self, line, event="amber"):
         return self.bar.request(line, event)

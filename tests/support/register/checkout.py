@@ -397,7 +397,7 @@ class _FakeVenue:
     def is_unposted_write(self, card, record_hash):
         return is_unposted_write(self._bar.view, card, record_hash)
 
-    def unexplained_records(self, card, on_chip, roles, *, is_torn):
+    def unexplained_records(self, card, on_chip, *, is_torn):
         return ()
 
     def voucher_uses(self, number: bytes) -> list[Redemption]:

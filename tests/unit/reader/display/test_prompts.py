@@ -21,8 +21,8 @@ from reader.tap import events
 from reader.tap.events import TapNotice
 from reader.tap.machine import handle
 from reader.tap.phases import Armed, Idle
-from reader.tap.state import order_notice, waiting_notice
-from tests.support.register.checkout import EUR, MAC_KEY, World, reds
+from reader.tap.state import waiting_notice
+from tests.support.register.checkout import EUR, MAC_KEY, World
 from tests.support.register.orders import (
     BEER,
     CARD,
@@ -33,9 +33,6 @@ from tests.support.register.orders import (
     WRISTBAND,
     refund_lines,
     ring,
-    settled,
-    tenders,
-    told,
 )
 
 BAR, TILL = frozenset({Role.READER}), frozenset({Role.TILL})
@@ -140,29 +137,6 @@ def test_every_offered_choice_is_accepted_and_no_text_names_an_absent_method(rol
         context = replace(around, terms=terms, device=replace(around.device, roles=roles), voucher_uses=lambda _: ())
         for state, screens, read in points:
             walk(state, screens, abilities, read, context, 1)
-
-
-@pytest.mark.parametrize("lines", [[CUP_BACK], [FRIES, CUPS_BACK]])
-def test_bar_offers_cash_for_a_deposit_before_the_tap_and_a_tap_moves_nothing(world, lines):
-    bar, chip, abilities = world.counter("bar", Role.READER), world.chip(2000), Abilities(BAR, has_open_drawer=False)
-    [armed], slots = ring(bar, *lines), list(chip.slots)
-    line, panel = format_line(armed, EUR, abilities), steady_panel(bar.machine, EUR, abilities)
-    assert all(words in line for words in ("cannot credit wristbands", "type 'cash'", "float 100", "to a till"))
-    assert "cannot credit wristbands" in panel.staff and "wristband" not in panel.attendee
-    assert transient_panel(order_notice(TapNotice.TAKE_AWAY, due(bar.machine)), EUR, abilities) is None
-    [red] = reds(bar.hold(chip))
-    assert "type 'cash'" in format_line(red, EUR, abilities) and chip.slots == slots and not bar.taps
-    assert steady_panel(bar.machine, EUR, abilities).choices == (FLOAT, "card", "cancel", "sale")
-    assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, sum(line.gross_minor for line in lines))]]
-
-
-def test_bar_says_before_the_first_tap_which_part_of_a_refund_is_in_cash(world):
-    bar, chip, abilities = world.counter("bar", Role.READER), world.chip(2000), Abilities(BAR)
-    ring(bar, BEER, CUP_BACK)
-    bar.hold(chip)
-    [armed], warning = refund_lines(bar, BEER), "refund the other EUR 2.00 in cash: this bar cannot credit"
-    assert warning in format_line(armed, EUR, abilities) and warning in steady_panel(bar.machine, EUR, abilities).staff
-    assert warning not in told([armed]), "a till may credit it"
 
 
 def test_refund_to_a_card_names_the_missing_terminal(bar):

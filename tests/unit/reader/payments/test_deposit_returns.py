@@ -36,9 +36,7 @@ from tests.support.wording import Headline, Prompt
 
 @pytest.fixture
 def world():
-    world = World()
-    world.terms = replace(world.terms, returns_deposits=True)
-    return world
+    return World()
 
 
 @pytest.fixture
@@ -94,12 +92,6 @@ def test_a_cash_sale_is_not_refunded_to_a_wristband(world, bar):
     bar.happens(Pay(CASH))
     refund_lines(bar, BEER)
     assert not greens(bar.hold(world.chip())) and not signed(bar)
-
-
-def test_earlier_rules_decline_it(world, bar):
-    world.terms = replace(world.terms, returns_deposits=False)
-    ring(bar, CUP_BACK)
-    assert refusal(bar.hold(world.chip())).reason is DeclineReason.NOT_THIS_DEVICES_ROLE and not signed(bar)
 
 
 def test_a_replaced_wristband_gets_nothing(world, bar):

@@ -1,7 +1,5 @@
 """The ways out of a started refund, and what staff are told after a cancellation."""
 
-from dataclasses import replace
-
 import pytest
 
 from mesh.core.kinds import Operation, Role
@@ -101,7 +99,6 @@ def test_rest_goes_another_way_once_a_wristband_has_had_its_part(world, bar):
 
 
 def test_bar_without_cash_or_cards_finishes_on_the_wristband_that_is_there(world):
-    world.terms = replace(world.terms, returns_deposits=True)
     bar, absent, present = world.counter("bar", Role.READER), world.chip(2000), world.chip(2000)
     start_refund(bar, absent, present, has_allowances=True)
     bar.happens(ABANDON)

@@ -10,7 +10,7 @@ from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import parse_revocation
 from mesh.payments.entries.end import EndBody
 from mesh.payments.entries.manager_adjustment import Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.views.payable import assess_payable
 from reader.program.closing import unfinished_taps
 from reader.tap.events import TapNotice
@@ -64,13 +64,6 @@ def test_sales_in_a_partition_log_nothing_more(site):
     for reader in (bar, spare) * 3:
         assert reader.pay(chip, 100) and not reader.tick()
     assert logged(bar) == logged(spare) == 0
-
-
-@pytest.mark.parametrize("site", [RULES_ADJUSTMENTS], indirect=True)
-def test_under_rules_5_a_bar_logs_nothing(site):
-    till, bar, spare = site.readers
-    assert bar.pay(chip := site.top_up(till, 5000), 3000) and spare.hold(chip)
-    assert not spare.tick() and not logged(spare)
 
 
 def test_a_till_pays_out_what_followed_the_guest(site):

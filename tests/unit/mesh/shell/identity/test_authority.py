@@ -433,13 +433,16 @@ async def test_rules_are_upgraded_once_every_reader_supports_them(old_venue, tmp
     with pytest.raises(office_venue.OlderDevices, match="this version: Bar A"):
         await office_venue.upgrade_rules(old_venue)
     assert (await office_venue.edit_document(old_venue, ConfigEdit())).rules == 1
-    for supported in range(2, RULES_LATEST + 1):
+    for supported in (RULES_LATEST - 1, RULES_LATEST):
         async with open_device(bar.directory) as device:
             appended = await device.append(Lane.CONTROL, Kind.RULES, encode_rules(supported))
         async with open_device(old_venue / MANAGER_DIRECTORY) as office:
             office.post(BatchImported(parse_genesis(appended.run.entries[0], bar.root), appended.run))
-        await office_venue.upgrade_rules(old_venue)
-        assert (await office_venue.edit_document(old_venue, ConfigEdit())).rules == supported
+        if supported < RULES_LATEST:
+            with pytest.raises(office_venue.OlderDevices):
+                await office_venue.upgrade_rules(old_venue)
+    await office_venue.upgrade_rules(old_venue)
+    assert (await office_venue.edit_document(old_venue, ConfigEdit())).rules == RULES_LATEST
     with pytest.raises(office_venue.HasRules, match="already uses these rules"):
         await office_venue.upgrade_rules(old_venue)
 
