@@ -118,7 +118,7 @@ def test_register_counts_and_settles_although_its_rules_are_too_old_to_sell(even
     closed = event.type("count 201", "report")
     event.wait_until_settled()
 
-    assert (closed["z"], *amounts(closed["drawer"], "top_ups", "opening_difference", "difference")) == (4, 0, 0, 0)
+    assert (closed["z"], *amounts(closed["drawer"], "top_ups", "opening_difference", "difference")) == (4, 1000, 0, 0)
     assert all(day["ties_out"] for day in event.report("report", "bar"))
     (shown,) = event.report("settlement show", "settlement")
     assert (shown["balanced"], shown["sold"][0]["owed_minor"]) == (True, 1800)

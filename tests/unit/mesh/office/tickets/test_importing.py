@@ -1,7 +1,9 @@
 import json
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
+import trio
 
 from gateway.office.text.tickets import books_notes, refund_rows
 from mesh.core.kinds import Kind
@@ -10,15 +12,17 @@ from mesh.errors import LocalError
 from mesh.limits import TICKET_LIST_ROWS_MAX
 from mesh.office.tickets.books import MAY_BE_REBOOKED, Fate, read_books
 from mesh.office.tickets.charges import plan_charges
-from mesh.office.tickets.importing import Tally, plan_import
+from mesh.office.tickets.importing import Tally, import_credit, plan_import
 from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
 from mesh.office.tickets.shop_list import read_shop_list
+from mesh.office.venue import create_venue, read_config
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.rules import RULES_TICKETS
 from mesh.payments.formats.ticket_code import ticket_id
 from mesh.payments.views.night.sign_off import draft_sign_off, sign_off_entries
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.histories.tickets import KEY, TicketScene
+from tests.support.rules import make_config
 from tests.support.ticket_shop import CREDIT, TICKET, Position, code_of, export, order
 
 ANNA, BERT = ticket_id(KEY, code_of("ANNAS")), ticket_id(KEY, code_of("BERTS"))
@@ -568,3 +572,18 @@ def test_backup_from_before_a_move_marks_no_refund_as_safe():
     shop.end_event()
     shop.orders = backup
     assert safe_orders(shop) == []
+
+
+def test_import_whose_signing_failed_can_be_repeated(tmp_path, monkeypatch):
+    trio.run(create_venue, venue := tmp_path / "event", "Office", make_config())
+
+    def run_import(data):
+        shop = read_shop_list(data, read_config(venue).card_id_key)
+        return import_credit(venue, shop, [CREDIT], lambda plan: None, withdraw_absent=False)
+
+    run_import(export(order("ANNAS", "50.00")))
+    with monkeypatch.context() as patch:
+        patch.setattr("mesh.office.tickets.importing.as_manager", Mock(side_effect=LocalError("in use")))
+        with pytest.raises(LocalError, match="in use"):
+            run_import(ADDED_AGAIN)
+    assert run_import(ADDED_AGAIN).withdrawn == Tally(1, 5000)
