@@ -19,13 +19,20 @@ import trio
 from mesh.core.bundle_key import KEY_BYTES, key_id
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.device_name import folded_name
-from mesh.core.enrolment import EnrolmentRequest, EnrolmentResponse, make_response
+from mesh.core.enrolment import (
+    EnrolmentRequest,
+    EnrolmentResponse,
+    encode_bootstrap_bundle,
+    make_response,
+    parse_bootstrap_bundle,
+)
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.zone import plain_zone
 from mesh.errors import LocalError
 from mesh.office.chip_keys import distribute_chip_keys
 from mesh.office.hosted import keeps_ledger
 from mesh.office.join_codes import open_office, read_code_records
+from mesh.office.location import STALL_OFFICE, stall_of
 from mesh.office.manager import append_edit, open_manager
 from mesh.office.sign_off import record_retirements
 from mesh.office.state import NoDocument
@@ -39,6 +46,8 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import Publish, Refusal, Retire
 from mesh.payments.running.device import Device, QuotaExhausted, open_device
 from mesh.payments.running.key_distribution import distribute_missing_keys, publish_wristband_key
+from mesh.payments.service.bootstrap_import import submit_bootstrap
+from mesh.payments.service.night import open_holdings
 from mesh.payments.service.settings import write_initial_settings
 from mesh.payments.views.config.automerge_document import (
     CARD_ID_KEY_BYTES,
@@ -70,6 +79,7 @@ from mesh.shell.identity.enrolment import (
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.system.files import make_new_directory, rename_into_place, require_absent, write_new_file
+from mesh.shell.system.lock import StoreInUse
 
 _ZONES_PER_EDIT: Final = 200
 """This many of the longest device and zone names fit in one entry."""
@@ -295,19 +305,23 @@ async def allow_small_chips(venue: Path) -> VenueConfig:
 
 
 async def upgrade_rules(venue: Path) -> None:
-    """Switch to the newest accounting rules that all devices support. Raises `HasRules` or `OlderDevices`."""
+    """Switch to the newest accounting rules. Raises `HasRules`, or `OlderDevices` unless all devices support them."""
     document = await edit_document(venue, ConfigEdit())
+    stall = stall_of(venue)
     if rules_of(document.rules).is_latest:
+        if stall:
+            await update_stall_register(stall)  # An earlier switch may have been interrupted.
         raise HasRules(f"{document.name} already uses these rules; nothing was changed")
     active = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
-    async with open_manager(venue) as device:
-        behind = {
-            rules: device.views.rules.behind(active, rules) for rules in range(document.rules + 1, RULES_LATEST + 1)
-        }
-        last_night = _last_night_with_returns(device.views)
-    supported = [rules for rules, outdated in behind.items() if not outdated]
-    if not supported:
-        names = ", ".join(certificate.name for certificate in behind[RULES_LATEST])
+    if stall:  # Its register runs this very program, and sends its office no entries.
+        with open_holdings(stall) as holdings:
+            outdated, last_night = [], _last_night_with_returns(holdings.views)
+    else:
+        async with open_manager(venue) as device:
+            outdated = device.views.rules.behind(active, RULES_LATEST)
+            last_night = _last_night_with_returns(device.views)
+    if outdated:
+        names = ", ".join(certificate.name for certificate in outdated)
         raise OlderDevices(
             f"these devices are not known to run this version: {names}. They would keep using the old accounting "
             "rules, so nothing was changed. Update them, including any settlement service on a gateway. Start them",
@@ -315,9 +329,19 @@ async def upgrade_rules(venue: Path) -> None:
             ", then try again. For a device that is permanently gone, ",
             Retire(),
         )
-    adopted = max(supported)
-    starts_checks = rules_of(adopted).caps_all_returns and not rules_of(document.rules).caps_all_returns
-    await edit_document(venue, ConfigEdit(rules=adopted, unchecked_return_nights=last_night if starts_checks else None))
+    unchecked = None if rules_of(document.rules).caps_all_returns else last_night
+    await edit_document(venue, ConfigEdit(rules=RULES_LATEST, unchecked_return_nights=unchecked))
+    if stall:
+        await update_stall_register(stall)
+
+
+async def update_stall_register(stall: Path) -> None:
+    """Pass the entries of a stall's office to its register, whether or not that is running."""
+    data = encode_bootstrap_bundle(await build_bootstrap(stall / STALL_OFFICE))
+    try:
+        import_bootstrap(load_identity(stall), parse_bootstrap_bundle(data))
+    except StoreInUse:
+        submit_bootstrap(stall, data)
 
 
 def _last_night_with_returns(views: DeviceViews) -> int | None:

@@ -185,8 +185,7 @@ def _tap_notice_text(screen: Amber, currency: Currency, abilities: Abilities) ->
         elif basket.info is BALANCE_SYNC and not basket.note:
             variant = _("Sync balance: tap the same wristband again, or cancel.")
         how = prompts.split_prompt(basket, currency, abilities) or prompts.top_up_method(basket, abilities)
-        prompt = _prompt_without_tap(order, basket, currency, abilities) or sentences(variant or text, how)
-        variant = sentences(prompt, prompts.uncovered_rest(basket, currency, abilities))
+        variant = _prompt_without_tap(order, basket, currency, abilities) or sentences(variant or text, how)
     if notice is TapNotice.CANCELLED and screen.is_paid_by_card:
         text = _("{order} cancelled. The card was charged: refund it on the card terminal.").format(order=order)
     elif notice is TapNotice.CANCELLED and screen.order is not None and not screen.previous.unfinished:

@@ -301,7 +301,6 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
         staff = sentences(_("Split into taps of up to {cap}.").format(cap=cap), previous)
     else:
         staff = sentences(basket.note or products_of(basket), previous)
-    staff = sentences(staff, prompts.uncovered_rest(basket, currency, abilities))
     staff = payment_panels.with_cash_text(staff, basket, currency)
     choices = (*payment_choices(basket, abilities), Choice.CANCEL)
     amount = _amount(basket.amount_minor, currency)

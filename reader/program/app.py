@@ -41,6 +41,7 @@ from reader.program.warm_up import WarmUpResult, warm
 from reader.register.access_codes import guest_link_panel
 from reader.register.allowances import answer_notices
 from reader.register.fiscal_deadline import FiscalDeadline
+from reader.register.old_rules import follow_rules, rules_obstacle
 from reader.register.recovery import open_recovery
 from reader.register.reply import notice_reply
 from reader.register.revocation import REVOKED, disarm_when_revoked
@@ -244,6 +245,8 @@ class _ReaderApp:
         """Return why the register takes no new order, or None."""
         if self._program.device.is_revoked:
             return REVOKED
+        if obstacle := rules_obstacle(self._program.device):
+            return obstacle
         return self._journal.storage.obstacle() or self._journal.quota.order_obstacle() or self._fiscal.obstacle()
 
     def _on_painted(self, tap_id: bytes, at_us: int) -> None:
@@ -301,6 +304,7 @@ class _ReaderApp:
         nursery.start_soon(self._night.follow, *displays, lambda: closing_obstacle(self.tap_loop.machine))
         nursery.start_soon(self._night.follow_bar, self._console.show_reply, lambda: self.tap_loop.machine)
         nursery.start_soon(self._input.follow_staff_list)
+        nursery.start_soon(follow_rules, device, self.displays.show_reply)
         nursery.start_soon(answer_notices, device)
         nursery.start_soon(verify_acknowledgements, device)
         nursery.start_soon(monitor_disk, self._journal.storage, device, self.displays.show_rejection)

@@ -21,7 +21,6 @@ from typing import Final
 
 from mesh.core.device_name import check_device_name, same_device_name
 from mesh.core.encoding import decode_text
-from mesh.core.enrolment import encode_bootstrap_bundle, parse_bootstrap_bundle
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, SETTINGS_BYTES_MAX
@@ -29,16 +28,19 @@ from mesh.office.lists import record_prices
 from mesh.office.location import STALL_OFFICE, is_stall_directory
 from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.spreadsheets.prices import PriceRow
-from mesh.office.venue import accept_response, build_bootstrap, create_venue, edit_document, enrol
+from mesh.office.venue import (
+    accept_response,
+    create_venue,
+    edit_document,
+    enrol,
+    update_stall_register,
+)
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.cash_rounding import NO_ROUNDING
 from mesh.payments.formats.currency import Currency
-from mesh.payments.service.bootstrap_import import submit_bootstrap
 from mesh.payments.service.settings import SETTINGS_FILE, BadSettings
 from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields
 from mesh.shell.identity.enrolment import make_device
-from mesh.shell.identity.keys import load_identity
-from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.shell.system.files import (
     explain_write_errors,
@@ -219,7 +221,7 @@ def _has_values(text: str, settings: Mapping[str, str | bool]) -> bool:
 async def change_prices(directory: Path, prices: Sequence[PriceRow]) -> None:
     """Replace the price list, even while the register runs. Idempotent: repeat it after an interruption."""
     await record_prices(directory / STALL_OFFICE, prices)
-    await _update_register(directory)
+    await update_stall_register(directory)
 
 
 async def change_cash_rounding(directory: Path, increment_minor: int) -> None:
@@ -227,19 +229,10 @@ async def change_cash_rounding(directory: Path, increment_minor: int) -> None:
     office = directory / STALL_OFFICE
     if (await edit_document(office, ConfigEdit())).cash_rounding_minor != increment_minor:
         await edit_document(office, ConfigEdit(cash_rounding_minor=increment_minor))
-    await _update_register(directory)
+    await update_stall_register(directory)
 
 
 async def change_seller(directory: Path, details: Mapping[str, str]) -> None:
     """Set validated seller details. Idempotent: repeat it after an interruption."""
     await change_settings(directory / STALL_OFFICE, SettingsChange(typed=details))
-    await _update_register(directory)
-
-
-async def _update_register(directory: Path) -> None:
-    """Pass the entries of the stall's office to its register."""
-    data = encode_bootstrap_bundle(await build_bootstrap(directory / STALL_OFFICE))
-    try:
-        import_bootstrap(load_identity(directory), parse_bootstrap_bundle(data))
-    except StoreInUse:
-        submit_bootstrap(directory, data)
+    await update_stall_register(directory)

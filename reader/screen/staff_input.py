@@ -29,6 +29,7 @@ from reader.register.commands import Register
 from reader.register.drawer import FloatNeeded, RegisterError
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
 from reader.register.last_top_up import build_correction, ends_with_top_up
+from reader.register.old_rules import rules_obstacle
 from reader.register.own_sales import scan_own_entries
 from reader.register.permissions import PinNeeded, is_order
 from reader.register.quota import SalesQuota
@@ -146,6 +147,8 @@ class StaffInput:
             await self._until_processed()  # It may complete a refund that was just entered.
         if self._device.is_revoked and starts_payment(command, self._live.machine):
             raise RegisterError(REVOKED)
+        if isinstance(command, NewOrder | RefundOrder | VoidLastSale) and (closed := rules_obstacle(self._device)):
+            raise RegisterError(closed)
         if origin.screen != CONSOLE:  # Programs that type orders cannot answer a question.
             command = require_float(command, self._live.machine.phase, self._abilities())
         if (obstacle := self._quota_obstacle(command) or self._obstacle(command)) is not None:
@@ -316,6 +319,8 @@ class StaffInput:
 
     def _require_tap(self, operation: Operation) -> None:
         """Refuse an order that only a tap completes if every tap would be declined, before staff take any money."""
+        if closed := rules_obstacle(self._device):
+            raise RegisterError(closed)
         if obstacle := self._abilities().tap_obstacle(operation):
             raise LocalError(_("{reason}. Nothing was changed").format(reason=obstacle))
 

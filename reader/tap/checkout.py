@@ -348,7 +348,7 @@ class Checkout:
         if terms is None or terms.event != record_of(on_chip[0]).event:
             return
         torn_top_ups = {intent.card for intent in self.machine.torn_intents if intent.operation is Operation.TOP_UP}
-        records = self._venue.unexplained_records(card, on_chip, self._identity.roles, is_torn=card in torn_top_ups)
+        records = self._venue.unexplained_records(card, on_chip, is_torn=card in torn_top_ups)
         if is_outdated and on_chip[0] not in records:
             records = [on_chip[0], *records]
         if records and not self._storage_obstacle():

@@ -11,7 +11,6 @@ from mesh.core.kinds import Role
 from mesh.messages import _, join_with_word
 from mesh.payments.device.connection import Connection
 from mesh.payments.entries.card_refund import CardRefund
-from mesh.payments.entries.sighting import logs_sightings
 from mesh.payments.entries.wristband_record import (
     NO_PARENT,
     RECORD_VERSION,
@@ -24,7 +23,6 @@ from mesh.payments.formats.approval import ATTEMPTS, parse_approval
 from mesh.payments.formats.chip_keys import ChipKeys
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.online_check import WHOLE_WRISTBAND, CheckRequest, CheckVerdict
-from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formats.wristband_id import card_id
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
@@ -132,13 +130,8 @@ class VenueViews:
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         return is_unposted_write(self._views.cards, card, record_hash)
 
-    def unexplained_records(
-        self, card: bytes, on_chip: Sequence[bytes], roles: frozenset[Role], *, is_torn: bool
-    ) -> Sequence[bytes]:
-        cards = self._views.cards
-        if not logs_sightings(roles, cards.rules()):
-            return ()
-        records = unexplained_records(cards, card, on_chip, self._views.own_logs)
+    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes], *, is_torn: bool) -> Sequence[bytes]:
+        records = unexplained_records(self._views.cards, card, on_chip, self._views.own_logs)
         if is_torn and not records:
             return on_chip[:1]  # The office needs a torn top-up's place, to tell whether another till entered it again.
         return records
@@ -293,8 +286,6 @@ def venue_terms(config: VenueConfig, card_mac_key: bytes | None, chip_keys: Chip
         card_mac_key=card_mac_key,
         cash_rounding_minor=config.cash_rounding_minor,
         chip_keys=chip_keys,
-        returns_deposits=rules_of(config.rules).returns_deposits,
-        caps_all_returns=rules_of(config.rules).caps_all_returns,
     )
 
 

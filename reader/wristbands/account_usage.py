@@ -12,7 +12,6 @@ from typing import Final, NamedTuple
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, is_parent, reader_field, record_hash
-from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.gap_search import HistoryGap
 from mesh.payments.views.wristbands.replacements import with_predecessors
@@ -119,9 +118,7 @@ def _has_unproven_copy(cards: WristbandsView, record: WristbandRecord) -> bool:
 def _changes_only_by_taps(cards: WristbandsView, card: bytes) -> bool:
     """Return True if no adjustment, carry-over or aborted credit can have left the account below the chip."""
     account = cards.account(card)
-    has_aborted_credit = cards.has_aborted_credit(card) and rules_of(cards.rules()).has_adjustments
-    is_replacement = rules_of(cards.rules()).carries_over and has_reissue(account.counted)
-    return not (account.adjustments or is_replacement or has_aborted_credit)
+    return not (account.adjustments or has_reissue(account.counted) or cards.has_aborted_credit(card))
 
 
 def is_excess_suspect(cards: WristbandsView, presented: WristbandRecord) -> bool:

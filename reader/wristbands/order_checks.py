@@ -61,7 +61,7 @@ def next_tap(basket: Basket, terms: VenueTerms | None) -> TapRequest:
     if terms is None or order is None:
         return tap
     if tap.operation is not Operation.SALE:
-        return replace(tap, is_deposit_return=tap.operation is Operation.REFUND and terms.returns_deposits)
+        return replace(tap, is_deposit_return=tap.operation is Operation.REFUND)
 
     cap_minor = terms.per_tap_cap_minor
     if tap.amount_minor <= cap_minor:

@@ -187,6 +187,8 @@ EPISODES = {
     ),
     "unwritten_load_is_no_duplicate_after_a_reissue": f"{TICKET} load@B!bc load lose_wristband ask_at_till",
     "cancelled_ticket_is_not_paid_by_bank": f"{TICKET} load cancel_credit refund_cancelled",
+    "lost_till_holds_back_no_refund": f"Bob.order_credit {TICKET} partition load lose",
+    "load_that_was_cancelled_holds_back_no_other_refund": f"Bob.order_credit {TICKET} load buy=30 cancel_credit",
     "charged_ticket_is_paid_again": f"{TICKET} load cancel_credit import_list charge_tickets pay_again",
     "cancelled_credit_is_not_shown_as_a_balance": f"{TICKET} load top_up cancel_credit import_list check_balance",
     "dead_gate_loads_a_ticket_twice": f"{TICKET} partition load buy@C lose write_off load@B",
@@ -335,7 +337,7 @@ def test_a_preview_that_misstates_its_cost_is_reported(monkeypatch):
         ("top_up=50 buy never_claim", {Excuse.NEVER_CLAIMED: 40_00}),
         ("top_up=50 partition@C buy@C lose@C", {Excuse.UNPROVEN_TAP: 10_00}),
         ("top_up=50 partition@C buy@C!bc lose@C", {}),  # The tap is unproven too, but the books are right.
-        (f"{TICKET} lose", {Excuse.UNLOADED_CREDIT: 30_00}),
+        (f"{TICKET} lose", {}),
         ("top_up=50 lose_wristband thief.buy=20 hurried", {Excuse.UNREIMBURSED_THEFT: 20_00}),
     ],
 )

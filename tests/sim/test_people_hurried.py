@@ -75,6 +75,7 @@ STORIES = {
     "open_reservation_hides_no_cost": "top_up=300 steal@C forge=30 revoke pay_out@B!x lose@B",
     "awaited_tap_hides_no_cost": "top_up=50 steal@C forge=30 revoke partition@B top_up@B buy confirm_outcomes",
     "gift_that_looks_repeated_is_named": "top_up partition@B top_up@B=20 lose@B write_off give_to_guest=20 find",
+    "unpaid_credit_keeps_no_cancelled_credit": "order_credit order_credit=50#23 import_list cancel_credit",
     "duplicate_ticket_credit_is_charged": f"{TICKET} partition load friend.load@B",
     "valid_ticket_credit_is_given_back": f"{TICKET} load cancel_credit import_list charge_tickets pay_again",
     "credit_at_a_traders_lost_till_counts_as_a_top_up": "partition@B Bob.top_up lose Bob.refund lose Bob.buy",

@@ -80,7 +80,9 @@ def configuration_lines(config: VenueConfig) -> Iterator[str]:
     yield f"Zones: {', '.join(config.zones)}"
     yield from (f"Couriers serve {zone}, at least every {minutes} min" for zone, minutes in config.courier_zones)
     yield from optional_setting_lines(config)
-    if not rules_of(config.rules).is_latest:
+    if not rules_of(config.rules).may_sell:
+        yield advise(f"Registers cannot sell under accounting rules version {config.rules}; ", UseNewestRules())
+    elif not rules_of(config.rules).is_latest:
         yield advise(f"Accounting rules version {config.rules} is in use; to upgrade, ", UseNewestRules())
     yield from ("", *limit_lines(config))
 

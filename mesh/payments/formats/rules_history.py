@@ -64,6 +64,7 @@ class Rules:
     confirms_reopenings: bool = _since(6)
     has_bars: bool = _since(6)
 
+    may_sell: bool = _since(7)
     has_allowances: bool = _since(7)
     declines_lost_wristbands: bool = _since(7)
     has_manager_refunds: bool = _since(7)

@@ -224,11 +224,6 @@ class Guest:
         return sum(price for price, status in self.add_ons if status == "paid")
 
     @property
-    def has_loaded_cancelled_credit(self) -> bool:
-        is_cancelled = any(status == "canceled" for _, status in self.add_ons)
-        return is_cancelled and sum(load.amount for load in self.of(Flow.TICKET)) > self.credit
-
-    @property
     def owed(self) -> int:
         """What the guest paid in or was promised, less what they bought and received."""
         return self.promised + total(deal for deal in self.deals if deal.by_owner)

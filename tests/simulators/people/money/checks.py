@@ -265,10 +265,6 @@ def _check_guest(
     for band in guest.wristbands:
         if excuse := tolerance.excuse_for_expiry(guest, band):
             excused += excuse.up_to(_expired(festival, [band]))
-    # Summary keeps such credit as owed: a lost till may have loaded it, or it may be a cancelled ticket's new booking.
-    has_lost_till = any(device.is_till for device in festival.missing)
-    if has_lost_till or any(other.has_loaded_cancelled_credit for other in festival.truth.guests):
-        excused += Excuse.UNLOADED_CREDIT.up_to(unloaded)
     owed = guest.owed - crew.unspent(festival, guest)  # An allowance is never paid out.
     message = f"{guest.name} is still owed {euros(owed)}, with {named}"
     festival.require_at_most(owed, excused, Assertion.GUEST_WHOLE, guest.name, message)
@@ -291,7 +287,9 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest) -> None:
     # Others must not decline a copy on the word of a revoked device alone.
     doubted = (one for one in guest.of(Flow.GOODS) if one.place in festival.truth.cutoffs)
     on_copies = sum(one.risk for one in doubted if one.wristband and one.wristband.is_copied)
-    blind = Excuse.UNFORESEEABLE.up_to(guest.unforeseeable(guest.deals) + on_copies)
+    blind = Excuse.UNFORESEEABLE.up_to(
+        guest.unforeseeable(guest.deals) + on_copies + shop.refunded_blindly(festival, guest)
+    )
     if festival.is_hurried:
         # The venue bears a finder's purchases after a replacement, also of a top-up that the replacement lacked.
         found = (one for one in guest.of(Flow.GOODS) if one.is_after_replacement and not one.by_owner)
@@ -313,7 +311,7 @@ def _check_paid_once(festival: Festival, tolerance: Tolerance, guest: Guest, for
     doubt = tolerance.for_guest(guest) + tolerance.for_ticked_box(guest)
     loads, paid = guest.of(Flow.TICKET), sum(one.cents for one in guest.of(Flow.SHOP) if one.cents > 0)
     used = sum(one.amount for one in loads) + guest.refunded_as_safe
-    blind = Excuse.UNFORESEEABLE.up_to(guest.unforeseeable(loads, among=loads))
+    blind = Excuse.UNFORESEEABLE.up_to(guest.unforeseeable(loads, among=loads) + shop.refunded_blindly(festival, guest))
     message = f"{guest.name} paid {euros(paid)} for credit, and {euros(used)} was loaded or called safe to refund"
     festival.require_at_most(used - paid, doubt + blind, Assertion.PAID_ONCE, guest.name, message)
     if transfers := guest.of(Flow.BANK):

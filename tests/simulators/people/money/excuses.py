@@ -41,7 +41,6 @@ class Excuse(Enum):
     UNREIMBURSED_THEFT = auto()
     CHARGED_CASH = auto()
     NEVER_CLAIMED = auto()
-    UNLOADED_CREDIT = auto()
     # What the venue loses
     UNFORESEEABLE = auto()
     UNTRUSTED_THEFT = auto()

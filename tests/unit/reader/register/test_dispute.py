@@ -9,7 +9,7 @@ import pytest
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.giveaway import Giveaway, GiveawayReason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.views.wristbands.number import wristband_number
@@ -137,25 +137,6 @@ async def test_reimbursement_after_a_reissue_can_only_increase(tmp_path):
         assert (sync.card, sync.amount_minor) == (new.card, 1900)
         with pytest.raises(CannotReimburse, match="already been moved"):
             await parse_account_command(own, device, None)
-        assert device.cards.account(new.card).balance_minor == 1900
-        assert device.cards.conflicts(new.card) == ()
-
-
-async def test_under_rules_5_a_further_reissue_moves_an_increased_reimbursement(tmp_path):
-    scene = ClonedWristband(tmp_path, rules=RULES_ADJUSTMENTS)
-    new = Wristband(scene.venue, 2)
-    async with open_device(scene.directory) as device:
-        own, stolen = [f"reissue {scene.number} not {await scene.side_of(device, bar)}" for bar in ("Bar A", "Bar B")]
-        for command, amount_minor in ((own, 1400), (stolen, 500)):
-            order = await parse_account_command(command, device, None)
-            assert order is not None and order.amount_minor == amount_minor
-            tap = new.propose(scene.desk, Operation.REISSUE, amount_minor, about=order.about)
-            await device.append(Lane.MONEY, Kind.TAP, tap.encode())
-            new.sealed = tap.written
-        with pytest.raises(CannotReimburse, match="already been moved"):
-            await parse_account_command(own, device, None)
-        with pytest.raises(CannotReissue, match="has already been moved"):
-            await parse_account_command(stolen, device, None)
         assert device.cards.account(new.card).balance_minor == 1900
         assert device.cards.conflicts(new.card) == ()
 

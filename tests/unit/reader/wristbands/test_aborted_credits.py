@@ -8,7 +8,7 @@ import pytest
 
 from mesh.core.kinds import Operation, Role
 from mesh.office.planning.exposure import CloneThreat
-from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
+from mesh.payments.entries.rules import RULES_LATEST
 from reader.tap.events import TapNotice
 from reader.wristbands import account_usage
 from tests.support.register.checkout import CAP_MINOR, notices
@@ -54,7 +54,6 @@ def exposure_minor(site):
 
 
 @ON_BOTH_CHIPS
-@pytest.mark.parametrize("site", [RULES_LATEST, RULES_INITIAL], indirect=True)
 @pytest.mark.parametrize("operation", [Operation.TOP_UP, Operation.REFUND])
 @pytest.mark.parametrize("has_bought", [True, False])
 def test_later_top_up_is_spent_at_a_cut_off_bar(site, is_small, operation, has_bought):
