@@ -349,7 +349,7 @@ class Checkout:
         if terms is None or terms.event != record_of(on_chip[0]).event:
             return
         torn_top_ups = {intent.card for intent in self.machine.torn_intents if intent.operation is Operation.TOP_UP}
-        records = self._venue.unexplained_records(card, on_chip, self._identity.roles, is_torn=card in torn_top_ups)
+        records = self._venue.unexplained_records(card, on_chip, is_torn=card in torn_top_ups)
         if records and not self._storage_obstacle():
             self._sightings_logged += len(records)
             self.pending.append(events.LogSightings(tuple(records)))

@@ -39,7 +39,6 @@ class Excuse(Enum):
     # What a guest lacks
     UNREIMBURSED_THEFT = auto()
     NEVER_CLAIMED = auto()
-    UNLOADED_CREDIT = auto()
     # What the venue loses
     UNFORESEEABLE = auto()
     UNTRUSTED_THEFT = auto()
