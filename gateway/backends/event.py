@@ -15,7 +15,8 @@ from gateway.settlement.accounting.logs import LedgerLog
 from gateway.settlement.accounting.managed_amounts import ADJUSTMENT, BANK_PAYOUT
 from gateway.settlement.accounting.posted_amounts import LOSS, REIMBURSEMENT, AdjustmentReason, PostedAmount, posting_id
 from mesh.core.entry import decode_entry
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Kind, Operation
+from mesh.payments.entries.completed_top_up import decode_completed_top_up
 from mesh.payments.entries.manager_adjustment import decode_manager_adjustment
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY
@@ -104,7 +105,10 @@ def build_event(
     entry = decode_entry(data)
     about, bar = None, "" if posted.operation == LOSS else log.certificate.name
     if posted.operation == ADJUSTMENT:
-        body = decode_manager_adjustment(entry.body)
+        is_by_till = entry.kind == Kind.COMPLETED_TOP_UP
+        body = (
+            decode_completed_top_up(entry.body).as_adjustment() if is_by_till else decode_manager_adjustment(entry.body)
+        )
         bar = body.trader if posted.account is Account.TRADER_CORRECTIONS else names.get(body.serial or 0, "")
     if posted.operation == Operation.VOID:
         about = posting_id(posted.wristband, log.context.author.key_id, decode_tap(entry.body).about).hex()

@@ -179,10 +179,10 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("ALREADY GIVEN"),
         _("You already have your allowance."),
     ),
-    TapNotice.CONFIRM_CREDIT: NoticeStyle(
-        _("Cancel if this credit is for that. Otherwise tap the wristband again."),
-        _("PLEASE CHECK"),
-        _("One moment, please."),
+    TapNotice.TOP_UP_COMPLETED: NoticeStyle(
+        _("Tap the wristband again: the {order} was interrupted, and is now in its account."),
+        _("TAP AGAIN"),
+        _("Please tap your wristband again."),
     ),
     TapNotice.QUEUE_ENDED: NoticeStyle(_("The allowances that were added remain valid."), _("QUEUE ENDED")),
     TapNotice.NOT_THE_OLD_ONE: NoticeStyle(

@@ -461,6 +461,8 @@ class TapLoop:
             case events.Amber(notice=events.TapNotice.BALANCE_SYNCED):
                 self._paid.release_payer()  # Its payout follows.
                 self._handled_uid = None
+            case events.Amber(notice=events.TapNotice.TOP_UP_COMPLETED):
+                self._handled_uid = None  # It is read again once the views have the completion.
             case events.Amber(notice=events.TapNotice.CHECK_ANSWERED | events.TapNotice.CHECK_UNANSWERED):
                 # A wristband that was left on the reader need not be taken away first.
                 self._handled_uid = None

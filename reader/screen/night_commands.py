@@ -13,6 +13,7 @@ from reader.register.drawer import RegisterError
 from reader.register.reply import RegisterReply
 from reader.tap.machine import TapState
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge
+from reader.tap.torn_credits import ANSWER_FIRST
 
 _VERBS: Final = {f"{verb}{noun}": verb for verb in (OPEN, CLOSE) for noun in ("", " night", " the night")}
 _CORRECTING: Final = _("finish or cancel the top-up correction first. Nothing was changed")
@@ -50,6 +51,8 @@ class NightCommands:
         """Execute a normalised line, as :meth:`Register.execute` does."""
         if line.split()[:1] == ["count"] and _is_correcting(self._machine()):
             raise RegisterError(_CORRECTING)
+        if line.split()[:1] == ["count"] and self._machine().unanswered_top_up is not None:
+            raise RegisterError(ANSWER_FIRST)  # A later answer would put the cash into the next shift.
         if line in _VERBS:
             return await (self._close(screen) if _VERBS[line] == CLOSE else self._keeper.open_on_request())
         if self._is_stall and line.startswith("float "):  # Each of a stall's shifts is a night.

@@ -6,6 +6,7 @@ from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.card_refund import CardRefund
+from mesh.payments.entries.completed_top_up import CompletedTopUp
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.cash_rounding import round_cash
@@ -228,7 +229,7 @@ class TapNotice(Enum):
     NOT_THE_ONE_THAT_PAID = "not_the_one_that_paid"
     NOT_THE_OLD_ONE = "not_the_old_one"
     HAS_ALLOWANCE = "has_allowance"
-    CONFIRM_CREDIT = "confirm_credit"
+    TOP_UP_COMPLETED = "top_up_completed"
     QUEUE_ENDED = "queue_ended"
     CHECK_NEEDED = "check_needed"
     CHECK_ANSWERED = "check_answered"
@@ -389,6 +390,13 @@ class PostCredit:
 
 
 @dataclass(frozen=True, slots=True)
+class LogCompletions:
+    """Append a COMPLETED_TOP_UP entry for each top-up."""
+
+    top_ups: tuple[CompletedTopUp, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class LogSightings:
     """Append a SIGHTING entry for each record."""
 
@@ -476,4 +484,4 @@ class Show:
 type _TapEffect = StoreIntent | WriteSlot | ReadBack | CommitEntry | AbortEntry | DropIntent
 type _CheckEffect = RequestOnlineCheck | ReleaseApproval
 type _OrderEffect = RecordSale | RecordCardRefund | SaveOrder | AbortOrder | RefundInLedger | RequestCardPayment
-type Effect = _TapEffect | _CheckEffect | _OrderEffect | RecordKept | PostCredit | LogSightings | Show
+type Effect = _TapEffect | _CheckEffect | _OrderEffect | RecordKept | PostCredit | LogSightings | LogCompletions | Show

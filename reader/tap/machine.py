@@ -28,14 +28,14 @@ A tap that is interrupted between INTENT and COMMIT is *torn*. The rules (see al
     order alone (:mod:`reader.tap.approvals`).
 11. Other payment methods and split payments follow :mod:`reader.tap.payment_flow`.
 12. Once staff are told to give an order up, no tap completes it unless they arm it again.
-13. A credit without receipt that may repeat an interrupted one needs a second tap, if a person entered it.
+13. No order starts until staff have said whether they kept the money for a torn top-up. A till completes a kept
+    top-up instead of giving a second credit (:mod:`reader.tap.completion`).
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from mesh.core.kinds import Operation
 from mesh.errors import LocalError
 from mesh.limits import OPEN_INTENTS_MAX
 from mesh.messages import _
@@ -43,13 +43,13 @@ from mesh.payments.entries.wristband_record import WristbandRecord
 from mesh.payments.formats.tap_labels import goods_part
 from reader.card import BlankWristband, ValidWristband
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
-from reader.orders.operations import CREDIT, TICKET_CREDIT, TOP_UPS, Handover
+from reader.orders.operations import TICKET_CREDIT, TOP_UPS, Handover
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import Pay
 from reader.payments.top_up_voids import card_refund_after, refund_order
 from reader.payments.top_ups import NOT_POSSIBLE, tap_supplement, with_charge_status
-from reader.tap import approvals, cash_payouts, events, payment_flow, phases, spent_vouchers, torn_credits
+from reader.tap import approvals, cash_payouts, completion, events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.allowance_queue import next_in_queue
 from reader.tap.cancellation import abandon_refund, refund_to_replacement
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
@@ -185,8 +185,8 @@ def _step(state: TapState, event: events.Event, context: TapContext) -> Transiti
         state = replace(state, waiting_payout=None)
     if state.queue is not None and isinstance(event, events.Arm | events.Cancel):
         state = replace(state, queue=None)
-    if state.cancelled_top_up is not None and isinstance(event, events.Arm | events.VoidLast | WristbandRead):
-        state = replace(state, cancelled_top_up=None)
+    if state.cancelled_load is not None and isinstance(event, events.Arm | events.VoidLast | WristbandRead):
+        state = replace(state, cancelled_load=None)
     if state.cancelled_order is not None and isinstance(event, events.Arm | events.VoidLast):
         state, forgotten = payment_flow.forget_cancelled_order(state)  # A program that types orders confirms nothing.
         state, effects = handle_staff_event(state, event, context)
@@ -322,6 +322,17 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         return refund or notify(state, TapNotice.NOT_THE_ONE_THAT_PAID, basket)
     if basket.order is not None and (removal := spent_vouchers.remove_spent_vouchers(state, basket.order, context)):
         return removal
+    match completion.instead_of(basket, presented, context):
+        case TapRefusal() as refusal:
+            return _decline(state, basket, presented, refusal, context)
+        case Basket() as sync:
+            return _start_tap(replace(state, displaced_by_sync=basket.tap_id), sync, read, context)
+        case _:
+            return _start_tap(state, basket, read, context)
+
+
+def _start_tap(state: TapState, basket: Basket, read: WristbandRead, context: TapContext) -> Transition:
+    presented = read.presented
     owed_minor = cash_payouts.owed_minor(basket, presented, context)
     if (sync := cash_payouts.sync_before(basket, presented, owed_minor)) is not None:
         return _charge(replace(state, waiting_payout=basket), sync, read, context)
@@ -339,9 +350,6 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         record = _check_ticket(basket, record, context) or _check_storage(state, context) or record
     if isinstance(record, TapRefusal):
         return _decline(state, basket, presented, record, context)
-    if basket.may_ask and basket.info is CREDIT and (warning := context.credit_warning(presented.card)):
-        asked = replace(basket, card=presented.card, note=warning, may_ask=False)
-        return notify(replace(state, phase=Armed(asked, context.now_us)), TapNotice.CONFIRM_CREDIT, asked, warning)
     assert context.terms is not None and isinstance(presented.view, BlankWristband | ValidWristband)
     draft = IntentDraft(
         tap_id=basket.tap_id,
@@ -488,8 +496,7 @@ def _on_committed(state: TapState, phase: phases.Committing, context: TapContext
         armed = next_in_queue(state.queue, intent)
     elapsed_ms = (context.now_us - phase.began_us) / 1000
     remainder = context.remainder_after(intent)
-    is_credit = intent.operation is Operation.REFUND and intent.info is CREDIT
-    warning = context.credit_warning(intent.card) if is_credit else ""
+    warning = completion.NOTHING_ELSE_ADDED if intent.tap_id == state.displaced_by_sync else ""
     green = Green(intent, context.usable_after(intent), elapsed_ms, False, remainder, warning)
     open_intents = tuple(
         replace(opened, committed=True) if opened.intent.tap_id == intent.tap_id else opened

@@ -152,7 +152,7 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         NotServed: frozenset({Idle, Aborting}),
         InvalidCommand: frozenset({Idle}),
         events.OrderTimedOut: frozenset({Idle}),
-        events.WristbandReplaced: frozenset({Committing, ConfirmingServed, Aborting}),
+        events.WristbandReplaced: frozenset({Idle, Committing, ConfirmingServed, Aborting}),
         Pay: frozenset({Idle, Armed, AwaitingTerminal}),
         WristbandRead: frozenset({Idle, Writing, Committing, Acknowledging, Aborting, ConfirmingServed}),
         **_stays(Idle, *_CARD_RESULTS),

@@ -106,6 +106,8 @@ def _arm(state: TapState, basket: Basket, amends: bytes, context: TapContext) ->
         return state, ()  # The guest was quicker, and would pay for the first items twice.
     if isinstance(state.phase, ConfirmingServed):
         return notify(state, TapNotice.ASK_SERVED, state.phase.intent)
+    if question := torn_credits.insist_on_answer(state, basket):
+        return question
     if refusal := torn_credits.refuse_second_payment(state, basket, _previous_order(state)):
         return refusal
     if basket.order is not None and basket.order.is_settled:
@@ -160,6 +162,8 @@ def _void_last(state: TapState, void: events.VoidLast, context: TapContext) -> T
             return _end_order(state, TapNotice.CANCELLED)
         case _:
             pass
+    if question := torn_credits.insist_on_answer(state):
+        return question
     sale = state.last_sale
     if sale is None:
         return state, (Show(Amber(TapNotice.NOTHING_TO_VOID)),)

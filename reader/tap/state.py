@@ -10,6 +10,7 @@ from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.payments.views.wristbands.standing import WristbandStanding
 from reader.card import record_of
 from reader.orders.intent import Basket, Intent, OpenIntent, next_basket
+from reader.orders.operations import TOP_UPS
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import PendingPayment
@@ -20,6 +21,7 @@ from reader.tap import events
 from reader.tap.events import NO_PREVIOUS_ORDER, Amber, AnyNotice, PreviousOrder, TapNotice
 from reader.tap.phases import Aborting, Armed, AwaitingTerminal, Committing, ConfirmingCharge, Idle, Phase, Unfinished
 from reader.wristbands.authorisation import AuthorisingDevice, PresentedWristband
+from reader.wristbands.interrupted_credits import InterruptedCredits
 from reader.wristbands.statement import MiniStatement, empty_statement
 from reader.wristbands.terms import VenueTerms
 
@@ -40,8 +42,10 @@ class TapState:
     pending_payment: PendingPayment | None = None
     waiting_payout: Basket | None = None
     """The payout that follows the balance sync in progress."""
-    cancelled_top_up: Intent | None = None
-    """The torn top-up that was cancelled since the last order or wristband."""
+    cancelled_load: Intent | None = None
+    """The torn load of a ticket's credit that was cancelled since the last order or wristband."""
+    displaced_by_sync: bytes = b""
+    """The tap id of the latest order that got a balance sync instead (:mod:`reader.tap.completion`)."""
     share: Basket | None = None
     """The amount of which the latest tap pays only a part, because of the per-tap cap."""
     given_up: Intent | None = None
@@ -53,9 +57,16 @@ class TapState:
 
     @property
     def open_question(self) -> Intent | None:
-        """The torn top-up about which staff are being asked whether they kept the money. They need not answer."""
-        is_free = isinstance(self.phase, Idle) and self.partial is None
-        return self.cancelled_top_up if is_free and self.cancelled_top_up in self.torn_intents else None
+        """The torn top-up about which staff are being asked whether they kept the money, or the ticket's wristband."""
+        if not isinstance(self.phase, Idle) or self.partial is not None:
+            return None
+        return self.cancelled_load if self.cancelled_load in self.torn_intents else self.unanswered_top_up
+
+    @property
+    def unanswered_top_up(self) -> Intent | None:
+        """The newest torn top-up of whose payment nobody has said what became. It blocks new orders."""
+        torn = (opened.intent for opened in reversed(self.open_intents) if not (opened.committed or opened.is_paid))
+        return next((one for one in torn if one.operation in TOP_UPS and one.amount_minor and not one.credit), None)
 
     @property
     def is_cancelling(self) -> bool:
@@ -98,7 +109,7 @@ class TapContext:
     usable_after: Callable[[Intent], int] = lambda intent: record_of(intent.written).balance
     ticket_credit: Callable[[bytes], TicketCredit] = TicketCredit
     remainder_after: Callable[[Intent], events.Remainder] = lambda intent: events.Remainder()
-    credit_warning: Callable[[bytes], str] = lambda card: ""
+    interrupted_credits: Callable[[bytes], InterruptedCredits] = lambda card: InterruptedCredits()
 
     @property
     def cash_increment(self) -> int:

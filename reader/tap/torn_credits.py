@@ -3,9 +3,9 @@
 * A torn top-up, void or refund stays open until its wristband returns, or until the logs show that a trusted device
   has read its record. Its sale cannot be refunded again meanwhile. If the wristband is replaced, it goes to the old
   account.
-* At `cancel`, staff may state that they returned the money for a top-up, which aborts it. Silence means that they
-  kept it. It is not committed then: if it was not written, the guest's next purchase would look like a double spend.
-  The answer "kept" is logged instead, so that the office credits the guest, and expects the cash of this shift.
+* At `cancel`, staff state that they returned the money for a top-up, which aborts it, or that they kept it. No
+  order starts before. A kept one is not committed: if it was not written, the guest's next purchase would look like a
+  double spend. The answer is logged instead, so that any till can complete it, and this shift is expected to have it.
 * A torn reissue could be repeated at any till, so `cancel` commits it, and no other order starts before. The balance
   then belongs to the new wristband. Reissuing that one blocks it, and moves what was not spent from it.
 * The torn rest of a started refund is committed likewise, because its order would block the register.
@@ -32,7 +32,7 @@ from reader.tap import events
 from reader.tap.events import NO_PREVIOUS_ORDER, PreviousOrder, Show, TapNotice
 from reader.tap.payment_flow import on_final_tap_committed
 from reader.tap.phases import Aborting, AbortReason, Armed, Committing, ConfirmingServed, Idle, Unfinished
-from reader.tap.state import TapContext, TapState, Transition, abort, idle_phase, notify, order_notice
+from reader.tap.state import TapContext, TapState, Transition, abort, close_intent, idle_phase, notify, order_notice
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
 from reader.wristbands.torn_tap import TornTapVerdict, resolve
 
@@ -42,6 +42,10 @@ ASK_KEPT: Final = sentences(
 )
 ASK_KEPT_WRISTBAND: Final = sentences(
     _("Does the guest keep that wristband? Answer No only if you have taken it back: this frees the ticket's credit."),
+    with_console_text("", "Type 'kept' or 'not-kept'."),
+)
+ANSWER_FIRST: Final = sentences(
+    _("first say whether you kept the money for the interrupted top-up. Nothing was changed."),
     with_console_text("", "Type 'kept' or 'not-kept'."),
 )
 _NOT_ON_WRISTBAND: Final = frozenset({TornTapVerdict.NOT_WRITTEN, TornTapVerdict.SPENT_ELSEWHERE})
@@ -74,14 +78,27 @@ def cancel_torn_credit(state: TapState, intent: Intent, context: TapContext) -> 
         release = (events.SaveOrder(None),)
     notice = order_notice(TapNotice.NOT_WITHOUT_WRISTBAND, intent)
     if intent.operation in TOP_UPS and intent.amount_minor:
-        state = replace(state, cancelled_top_up=intent)
+        state = replace(state, cancelled_load=intent if intent.credit else None)
         notice = replace(notice, note=question_about(intent))
     return replace(state, phase=idle_phase(state, context)), (*release, Show(notice))
 
 
+def insist_on_answer(state: TapState, basket: Basket | None = None) -> Transition | None:
+    """Refuse an order while nobody has said what became of a torn top-up's payment. Otherwise return None."""
+    top_up = state.unanswered_top_up
+    if top_up is None:
+        return None
+    if isinstance(state.phase, Unfinished):
+        if basket is not None and basket.is_same_order(top_up):
+            return None  # Staff are trying it again, and have not moved on.
+        if state.phase.intent != top_up:
+            return notify(state, TapNotice.HOLD_AGAIN, state.phase.intent)
+    return replace(state, phase=Idle()), (Show(events.CommandRejected(ANSWER_FIRST, NO_PREVIOUS_ORDER)),)
+
+
 def record_answer(state: TapState, top_up: Intent, *, is_kept: bool) -> Transition:
     """Store whether staff kept the money for a cancelled top-up."""
-    state = replace(state, cancelled_top_up=None)
+    state = replace(state, cancelled_load=None)
     if not is_kept:
         return abort(state, Aborting(top_up, AbortReason.NOT_SERVED))
     paid = next(replace(opened, is_paid=True) for opened in state.open_intents if opened.intent == top_up)
@@ -146,15 +163,19 @@ def _post_credit(state: TapState, intent: Intent) -> Transition:
 
 
 def drop_credited_top_up(state: TapState, presented: PresentedWristband, context: TapContext) -> Transition:
-    """Forget an unwritten top-up that a manager has credited. An abort would end that credit, which may be paid out."""
+    """Forget an unwritten top-up that is credited, or that any till may complete. An abort would end that credit."""
     phase = state.phase
-    credited = presented.settlement.credited_top_ups
-    intent = next((torn for torn in state.torn_intents if torn.tap_id in credited), None)
+    intent = next((torn for torn in state.torn_intents if torn.card == presented.card), None)
     if intent is None or not isinstance(phase, Idle | Armed | Unfinished):
         return state, ()
+    if resolve_with_logs(intent, presented, context) not in _NOT_ON_WRISTBAND:
+        return state, ()
+    can_sync = intent.operation in TOP_UPS and intent.credit is None and presented.record is not None
     is_repeated = isinstance(phase, Armed) and phase.basket.is_same_order(intent)
-    verdict = resolve_with_logs(intent, presented, context)
-    if is_repeated or verdict not in _NOT_ON_WRISTBAND:
+    if can_sync and intent.tap_id in context.interrupted_credits(intent.card).amounts:
+        if isinstance(phase, Armed):  # Staff may be entering it again, and this till tells even a program so.
+            phase = replace(phase, basket=replace(phase.basket, may_ask=True))
+    elif is_repeated or intent.tap_id not in presented.settlement.credited_top_ups:
         return state, ()
     rest = tuple(opened for opened in state.open_intents if opened.intent != intent)
     state = replace(state, phase=Idle() if phase == Unfinished(intent) else phase, open_intents=rest)
@@ -196,6 +217,9 @@ def on_wristband_replaced(state: TapState, intent: Intent, context: TapContext) 
     is_ticket_load = intent.credit is not None
     if is_ticket_load and _is_overwritten(context.standing_after(intent)):
         return abort(state, Aborting(intent, AbortReason.SPENT_ELSEWHERE))  # The ticket has had its credit back since.
+    is_credited = intent.tap_id in context.interrupted_credits(intent.card).credited
+    if is_credited and _is_overwritten(context.standing_after(intent)):
+        return close_intent(state, intent, None, context)  # A commit would contradict the balance sync.
     is_paid = intent.is_paid_by_card or any(opened.is_paid for opened in state.open_intents if opened.intent == intent)
     if intent.operation in TOP_UPS and not is_paid and not is_ticket_load:
         asking = replace(state, phase=ConfirmingServed(intent, None, context.now_us))

@@ -47,7 +47,11 @@ STORIES = {
     "first_drawer_lacks_it": (f"{KEPT} pocket_cash=20 top_up@B=20 {COUNT}", 70, [0, 0]),
     "first_drawer_lacks_it_and_coins": (f"{KEPT} pocket_cash=21 top_up@B=20 {COUNT}", 70, [-1, 0]),
     "second_drawer_lacks_it": (f"{KEPT} top_up@B=20 pocket_cash@B=20 {COUNT}", 70, [20, -20]),
-    "corrected_by_the_office": (f"{KEPT} give_to_guest=20 {COUNT}", 70, [20, 0]),
+    "gift_of_the_same_amount": (f"{KEPT} give_to_guest=20 {COUNT}", 90, [0, 0]),
+    "unanswered_and_paid_twice": (f"{OPEN} top_up=20!bc top_up@B=20 {COUNT}", 90, [0, 0]),
+    "unanswered_and_not_counted": (f"{OPEN} top_up=20!bc top_up@B=20", 90, []),
+    "unanswered_and_returned": (f"{OPEN} top_up=20!bc pocket_cash=20 top_up@B=20 {COUNT}", 70, [0, 0]),
+    "unanswered_and_entered_again": (f"{OPEN} top_up=20!bc top_up@B=20 pocket_cash@B=20 {COUNT}", 70, [20, -20]),
     "false_answer": (f"{OPEN} answer_falsely=400 {COUNT}", 450, [-400, 0]),
     "false_answer_committed_in_the_next_shift": (
         f"{OPEN} answer_falsely=20#2 {NEXT_SHIFT} check_balance@C {COUNT}",
@@ -56,7 +60,7 @@ STORIES = {
     ),
     "committed_in_that_shift": (f"{OPEN} top_up=20#4!ac check_balance@C {COUNT}", 70, [0, 0]),
     "committed_in_the_next_shift": (f"{OPEN} top_up=20#4!ac {NEXT_SHIFT} check_balance@C {COUNT}", 70, [0, 0, 0]),
-    "returned_in_the_next_shift": (f"{KEPT} {NEXT_SHIFT} check_balance {COUNT}", 50, [0, 0, 0]),
+    "completed_in_the_next_shift": (f"{KEPT} {NEXT_SHIFT} check_balance {COUNT}", 70, [0, 0, 0]),
     "till_dies_before_it_closes": ("top_up=50 top_up@B=20#4!bc lose@B", 70, []),
 }
 
@@ -68,11 +72,11 @@ def test_guest_and_cashiers_get_what_the_answer_and_the_counts_show(name):
 
 
 @pytest.mark.parametrize("story", ["top_up=20#4!bc top_up@B=20!bc", "top_up=20!bc top_up@B=20#4!bc"])
-def test_of_two_attempts_the_answered_one_is_accepted(story):
+def test_two_torn_top_ups_of_one_amount_are_both_accepted(story):
     with after(f"top_up=50 {story}") as event:
         closing.gather(event)
         rows = plan_closing(event.office).outcomes
-    assert [(row.chosen, "kept the payment" in row.detail) for row in rows] == [("accept", True), ("reject", False)]
+    assert [(row.chosen, "kept the payment" in row.detail) for row in rows] == [("accept", True), ("accept", False)]
 
 
 def test_false_answer_is_reported_in_its_night_until_a_manager_rejects_it():

@@ -26,7 +26,7 @@ STORIES = {
     "torn top-up, counted": (COUNTED.format("top_up=20#4!bc"), {}),
     "torn top-up by card": (COUNTED.format("top_up=20#1!bc"), {Risk.UNVERIFIED: 20}),
     "false answer, which is a shortage": (COUNTED.format("answer_falsely=400"), {}),
-    "torn top-up, entered again": ("top_up=50 top_up@B=20!bc buy top_up=20", {Risk.REJECTED: 20}),
+    "torn top-up, paid again": ("top_up=50 top_up@B=20!bc buy top_up=20", {Risk.UNVERIFIED: 20}),
     "sale or payout": ("partition top_up=50 buy=50 lose check_balance@C", {Risk.GUESSED: 50, Risk.REPLACEMENTS: 50}),
     "clone": ("top_up=50 copy partition@C thief.buy@C=20 buy=5", {Risk.CLONES: 20}),
     "cash after a block": (f"{BLOCKED} thief.buy@B=10 thief.pay_out@B", {Risk.BLOCKS: 50}),

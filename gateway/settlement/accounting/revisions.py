@@ -16,12 +16,12 @@ from collections.abc import Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass
 
 from gateway.settlement.accounting import ledger
-from mesh.core.kinds import Kind, Operation
+from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import ReimbursementClaim
 from mesh.payments.views.wristbands.carry import has_reissue
-from mesh.payments.views.wristbands.claims import signed_adjustments
+from mesh.payments.views.wristbands.claims import may_open_case, signed_adjustments
 from mesh.payments.views.wristbands.payouts import EntryPosition
 
 type Evidence = Transaction | ReimbursementClaim | ledger.AbortRow | EntryPosition
@@ -45,7 +45,7 @@ class WristbandHistory:
 
     @property
     def managed_entries(self) -> list[EntryPosition | ReimbursementClaim]:
-        return [*self.payout_entries, *(claim for claim in self.claims if claim.kind == Kind.MANAGER_ADJUSTMENT)]
+        return [*self.payout_entries, *(claim for claim in self.claims if not may_open_case(claim))]
 
 
 def entry_revision(history: WristbandHistory, tap_id: bytes, entry: Transaction | ReimbursementClaim) -> int:

@@ -10,11 +10,11 @@ from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.entry import decode_entry
-from mesh.core.kinds import Kind
 from mesh.payments.entries.standings import Standing
 from mesh.payments.entries.transaction import BLANK, Transaction
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.carry import has_reissue
+from mesh.payments.views.wristbands.claims import may_open_case
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.outdated import derive_standing
 
@@ -51,7 +51,7 @@ class LedgerStandings:
         for wristband in self._rows.prefetch_taps(wristbands):
             taps = self._rows.taps(wristband)
             # A manager's adjustment changes only the balance. After the event, most wristbands have one: their expiry.
-            has_case = any(claim.kind != Kind.MANAGER_ADJUSTMENT for claim in self._ingest.claims.get(wristband, ()))
+            has_case = any(map(may_open_case, self._ingest.claims.get(wristband, ())))
             if wristband in plain and not has_case and _is_one_chain(taps):
                 # Nearly all wristbands are like this. Their standing needs no balance, and no rule changes their taps.
                 account = WristbandAccount(0, tuple(taps), (), (), rules=rules)

@@ -4,9 +4,8 @@ An *interrupted* credit has been paid for, but nobody saw it reach the wristband
 
 | If | Default | Because |
 |---|---|---|
-| a manager's correction gave the guest that amount | reject | the guest has complained, and was credited |
-| another top-up has that amount, and staff did not answer | reject | it was probably entered again |
-| likewise, staff answered "kept", but either drawer lacks the amount | reject | only one payment arrived |
+| a manager's correction gave it to the guest out of that till | reject | the till's drawer would be charged twice |
+| another top-up has that amount, and either drawer lacks it | reject | only one payment arrived |
 | its reader lists more returns than its cap allows | reject | no wristband vouches for them |
 | otherwise | accept | the guest has paid |
 
@@ -19,6 +18,8 @@ is 20.00 too. Preset amounts make that common, so the match alone proves nothing
 | nothing | 20.00 | Gate gave the cash back after all | 20.00 |
 | 20.00 | nothing | Main believed her, and entered it without payment | 20.00 |
 
+A top-up that a till has completed gets a row only if the outcome differs from that completion.
+
 If a drawer was not counted, or is short by another amount, the answer stands. So it does without a second top-up: a
 cashier who answers "kept" for a friend's unpaid 400.00 gets the friend credited, and is 400.00 short
 (:mod:`mesh.payments.views.night.kept_cash`).
@@ -26,6 +27,7 @@ cashier who answers "kept" for a friend's unpaid 400.00 gets the friend credited
 
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
@@ -33,13 +35,21 @@ from mesh.messages import _
 from mesh.office.closing.outcome import Answers, Outcome, Scope
 from mesh.office.closing.taps import TapRows
 from mesh.office.payouts.planning import event_config
+from mesh.payments.entries.completed_top_up import BY_TILL
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, Verdict
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.lists.staff import cashier_label, cashier_names
 from mesh.payments.views.night.drawers import find_difference_minor
 from mesh.payments.views.night.holdings import Holdings, entry_reader
-from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, find_corrections, find_repeats, unfinished_top_ups
+from mesh.payments.views.unfinished_top_ups import (
+    LogPosition,
+    UnfinishedTopUp,
+    adjustment_for,
+    find_repeats,
+    is_corrected_at_till,
+    unfinished_top_ups,
+)
 from mesh.payments.views.wristbands.gap_split import CountAs
 
 _INTERRUPTED: Final = _("Interrupted top-ups and refunds")
@@ -49,11 +59,15 @@ _COUNT_ERROR_SHARE: Final = 0.1
 
 def interrupted_tap_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
     views = holdings.views
-    unfinished = {top_up.tap.tap_id: top_up for top_up in unfinished_top_ups(views, only=only)}
+    listed = unfinished_top_ups(views, with_posted=True, only=only)
+    unfinished = {top_up.tap.tap_id: top_up for top_up in listed if not _is_decided(views, top_up)}
     if not unfinished:
         return
-    found = TapSearch(views, entry_reader(holdings)).find(top_up.tap.card for top_up in unfinished.values())
-    rows = TapRows(holdings, answers, [taps for taps in found if taps.doubt is Doubt.UNFINISHED])
+    cards = (top_up.tap.card for top_up in unfinished.values())
+    found = TapSearch(views, entry_reader(holdings)).find(cards, with_posted=True)
+    drafts = [taps for taps in found if taps.doubt is Doubt.UNFINISHED]
+    subjects = {taps.draft.shared_subject for taps in drafts if taps.draft.subject in unfinished}
+    rows = TapRows(holdings, answers, [taps for taps in drafts if taps.draft.shared_subject in subjects])
     config = event_config(views)
     caps = config.stated.caps(config.per_tap_cap_minor, caps_all_returns=False)  # Torn taps keep the lower default.
     refunds_minor = _refunds_by_reader(views) if any(top_up.is_refund for top_up in unfinished.values()) else Counter()
@@ -67,8 +81,13 @@ def interrupted_tap_outcomes(holdings: Holdings, answers: Answers, only: Scope =
             yield rows.draft(parts, _INTERRUPTED, Verdict.REJECT, _("That reader lists too many interrupted returns."))
         elif parts[0].is_split_guessed:
             yield rows.draft(parts, _INTERRUPTED, CountAs.DEPOSITS)  # The organiser bears a guess, and no trader.
-        else:
+        elif adjustment_for(views.cards, top_up) != replace(parts[0].draft, number=BY_TILL):
             yield rows.draft(parts, _INTERRUPTED, Verdict.ACCEPT, _describe_answer(holdings, top_up))
+
+
+def _is_decided(views: DeviceViews, top_up: UnfinishedTopUp) -> bool:
+    posted = adjustment_for(views.cards, top_up)
+    return posted is not None and posted.number != BY_TILL
 
 
 def _refunds_by_reader(views: DeviceViews) -> Counter[int]:
@@ -93,15 +112,19 @@ def _describe_answer(holdings: Holdings, top_up: UnfinishedTopUp) -> str:
 
 def _explain_repeat(holdings: Holdings, top_up: UnfinishedTopUp) -> str | None:
     """Return why the guest seems to have this credit already, or None if it is still due."""
-    repeats = find_repeats(holdings.views, top_up)
-    if find_corrections(holdings.views, top_up) or (repeats and top_up.kept is None):
+    if is_corrected_at_till(holdings.views, top_up):
         return _("The guest has since been credited that amount.")
+    repeats = find_repeats(holdings.views, top_up)
     if not repeats:
         return None
     amount_minor = top_up.tap.amount_minor
-    for position in filter(None, (top_up.cash_position, *repeats)):
+    # By how much each shift is over if it lacks the payment. Without an answer, the first one does not expect it.
+    lacking = {position: -amount_minor for position in (top_up.cash_position, *repeats) if position is not None}
+    if top_up.kept is None and top_up.money is not None:
+        lacking.setdefault(LogPosition(top_up.money.log_id, top_up.money.seq), 0)
+    for position, lacking_minor in lacking.items():
         difference_minor = find_difference_minor(holdings, position)
-        if difference_minor is not None and abs(difference_minor + amount_minor) <= _COUNT_ERROR_SHARE * amount_minor:
+        if difference_minor is not None and abs(difference_minor - lacking_minor) <= _COUNT_ERROR_SHARE * amount_minor:
             till = holdings.geneses[position.log_id].certificate.name
             text = _("The guest has since been credited that amount, and the cash drawer at {till} lacks one payment.")
             return text.format(till=till)

@@ -29,6 +29,7 @@ from mesh.office.traders.statement_json import decode_statement, encode_statemen
 from mesh.office.traders.top_up_credits import as_adjustment
 from mesh.payments.archive.container import ZipType, create_signed_zip, open_signed_zip
 from mesh.payments.archive.logs import archived_log_ids, log_member, read_log, read_range
+from mesh.payments.entries.completed_top_up import COMPLETED_TOP_UP
 from mesh.payments.entries.fields import BODY, KIND
 from mesh.payments.entries.manager_adjustment import ADJUSTMENT_KINDS, ManagerAdjustment
 from mesh.payments.entries.night import CloseBody, decode_close
@@ -204,13 +205,15 @@ class _EvidenceLogs:
         return list(read_range(self._archive, bytes.fromhex(log), first_seq, last_seq))
 
     def adjustments(self, log: str) -> Iterator[tuple[tuple[str, int, str], ManagerAdjustment | TopUpCredit]]:
-        """Yield a log's adjustments and top-up credits, each after its log, seq and id. Only a manager may sign any."""
+        """Yield a manager's adjustments and top-up credits, or a till's completions, after their log, seq and id."""
         log_id = bytes.fromhex(log)
         for batch in read_log(self._archive, log_id):
             for entry_id, (_, _, seq, _, _, kind, data) in zip(batch.ids, batch.fields, strict=True):
                 position = log, seq, entry_id[:HASH_PREFIX_BYTES].hex()
                 if kind in {*ADJUSTMENT_KINDS, Kind.TOP_UP_CREDIT}:
                     yield position, DEFINITIONS[kind].read_valid(data, self.geneses[log_id], self.root)
+                elif kind == Kind.COMPLETED_TOP_UP:
+                    yield position, COMPLETED_TOP_UP.read_valid(data, self.geneses[log_id], self.root).as_adjustment()
 
 
 def _verify_adjustments(contents: Contents, logs: _EvidenceLogs) -> None:

@@ -5,7 +5,7 @@ A reader lists them when it closes or shuts down. A till also lists a top-up as 
 payment, so the guest is credited even if that till never closes.
 """
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -24,6 +24,7 @@ from mesh.payments.views.wristbands.adjustments import is_offset, posts_top_up_o
 from mesh.payments.views.wristbands.late_purchases import ancestry
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
+from mesh.payments.views.wristbands.witnesses import Wristbands
 
 _REFUNDS: Final = frozenset({Operation.VOID, Operation.REFUND})
 
@@ -102,19 +103,24 @@ def unfinished_top_ups(
     with_posted: bool = False,
     only: Collection[bytes] | None = None,
 ) -> Iterator[UnfinishedTopUp]:
-    """Yield those that await a manager's decision, and with `with_posted` also those that have one.
+    """Yield those that await a manager's decision or a till's completion, and with `with_posted` also the others.
 
     `only` limits the search to some wristbands.
     """
     tickets = tickets or views.tickets  # The ledger passes its own, because its views have no taps.
-    for tap_id, top_up in sorted(listed_top_ups(views).items()):
+    for _, top_up in sorted(listed_top_ups(views).items()):
         if only is not None and top_up.tap.card not in only:
             continue
         if not is_unposted(tickets, top_up):
             continue
-        is_decided = any(signed.body.subject == tap_id for signed in tickets.cards.account(top_up.tap.card).adjustments)
-        if with_posted or not is_decided:
+        if with_posted or adjustment_for(tickets.cards, top_up) is None:
             yield top_up
+
+
+def adjustment_for(cards: Wristbands, top_up: UnfinishedTopUp) -> ManagerAdjustment | None:
+    """Return the manager's decision or the till's completion that is in effect."""
+    adjustments = (signed.body for signed in cards.account(top_up.tap.card).adjustments)
+    return next((body for body in adjustments if body.subject == top_up.tap.tap_id), None)
 
 
 def is_unposted(tickets: TicketsView, top_up: UnfinishedTopUp) -> bool:
@@ -134,10 +140,13 @@ def is_posted_after_reissue(views: DeviceViews, top_up: UnfinishedTopUp) -> bool
     return bool(commits) and any(records.isdisjoint(commits) for records in moved)
 
 
-def find_corrections(views: DeviceViews, top_up: UnfinishedTopUp) -> list[ManagerAdjustment]:
-    """Return the corrections with which a manager has given the guest the same amount."""
-    corrections = (body for body in _equal_credits(views, top_up) if body.reason is Reason.CORRECTION)
-    return [body for body in corrections if not is_offset(views.cards.account(body.card), body)]
+def is_corrected_at_till(views: DeviceViews, top_up: UnfinishedTopUp) -> bool:
+    """Return True if a manager's correction has already given the guest this money out of that very till."""
+    return any(
+        body.reason is Reason.CORRECTION and not is_offset(views.cards.account(body.card), body)
+        for body in _equal_credits(views, top_up)
+        if body.serial == top_up.till.serial
+    )
 
 
 def find_repeats(views: DeviceViews, top_up: UnfinishedTopUp) -> list[LogPosition | None]:
@@ -181,26 +190,14 @@ def _next_top_up(views: DeviceViews, top_up: UnfinishedTopUp) -> Transaction | N
     return None
 
 
-def seq_before_tear(views: DeviceViews, top_up: UnfinishedTopUp) -> int:
-    """Return the wristband's counter when the tap was torn, or a lower one. Its till may have served it since."""
-    listed = top_up.money
-
-    def is_earlier(tap: Transaction) -> bool:
-        return listed is not None and views.cards.log_id(tap) == listed.log_id and tap.seq <= listed.seq
-
-    return _last_seen_seq(views, top_up, is_earlier)
-
-
-def _last_seen_seq(
-    views: DeviceViews, top_up: UnfinishedTopUp, is_wanted: Callable[[Transaction], bool] = lambda tap: True
-) -> int:
+def _last_seen_seq(views: DeviceViews, top_up: UnfinishedTopUp) -> int:
     if top_up.tap.operation is Operation.ISSUE:
         return 0
     cards = views.cards
     log_ids = cards.log_ids()
     own_logs = views.trust.logs_of(top_up.till.serial)
     taps = (item for item in cards.taps(top_up.tap.card) if item[0].operation != MOVED_AWAY)
-    written = [record for tap, record in taps if log_ids[tap.log] in own_logs and is_wanted(tap)]
+    written = [record for tap, record in taps if log_ids[tap.log] in own_logs]
     sighted = cards.sightings.records(top_up.tap.card, lambda entry: log_ids[entry.log] in own_logs)
     return max((decode_record(record[:RECORD_BYTES]).seq for record in (*written, *sighted)), default=1)
 

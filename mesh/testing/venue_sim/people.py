@@ -363,7 +363,7 @@ class Crowd:
                 self._on_retry_prompt(device, visit, tap_id)
             case TapNotice.CHECK_ANSWERED if visit is not None and visit.tap_id == tap_id:
                 self._present_later(visit, RETRY_DELAY_S)
-            case TapNotice.BALANCE_SYNCED if visit is not None:
+            case TapNotice.BALANCE_SYNCED | TapNotice.TOP_UP_COMPLETED if visit is not None:
                 self._present_later(visit, RETRY_DELAY_S)
             case TapNotice.CHECK_UNANSWERED if visit is not None and visit.tap_id == tap_id:
                 self._on_check_timeout(visit)

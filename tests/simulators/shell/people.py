@@ -55,6 +55,7 @@ async def visit(
     async with host.queue:
         if not await host.wait_until_up(PATIENCE_S):
             return VisitResult.LEFT
+        await _answer_about_torn_top_up(host)
         await ring_up(host, order)
         for attempt in range(TRIES_MAX):
             if not await host.wait_until_up(PATIENCE_S):
@@ -67,6 +68,14 @@ async def visit(
                 return result
         host.command(Cancel())
         return VisitResult.LEFT
+
+
+async def _answer_about_torn_top_up(host: ShellHost) -> None:
+    """A till takes no order until staff have said that they kept the money."""
+    if host.terminal is not None and host.terminal.machine.unanswered_top_up is not None:
+        host.command(Cancel())
+        host.command(Served())
+        await trio.sleep(REMOVAL_S)
 
 
 async def ring_up(host: ShellHost, order: NewOrder) -> None:

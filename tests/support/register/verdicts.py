@@ -18,9 +18,8 @@ from reader.messages import NOT_CHARGED
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.payments.top_ups import RETURN_CASH
-from reader.tap.events import Amber, TapNotice
+from reader.tap.events import Amber
 from reader.wristbands import decline_text
-from reader.wristbands.interrupted_credits import IS_IN_ACCOUNT, WILL_BE_SETTLED
 from reader.wristbands.offline_limits import Doubt, OnlineCheckState, SettlementStatus
 from tests.support.paths import TREE
 from tests.support.register.checkout import EUR, Counter, World
@@ -112,9 +111,6 @@ def _of_notices():
     for notice, operation in itertools.product(ALL_NOTICES, (Operation.SALE, Operation.TOP_UP, Operation.VOID)):
         if shown := transient_panel(Amber(notice, b"", operation, 650), EUR):
             yield replace(shown[0], choices=(Choice.CANCEL,))
-    for warning in (WILL_BE_SETTLED, IS_IN_ACCOUNT):
-        question = Amber(TapNotice.CONFIRM_CREDIT, b"", Operation.REFUND, 650, note=warning.format(amount="EUR 6.50"))
-        yield replace(transient_panel(question, EUR)[0], choices=(Choice.CANCEL,))
 
 
 def _of_online_checks():

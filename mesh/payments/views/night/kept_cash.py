@@ -16,7 +16,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.unfinished_top_ups import (
     LogPosition,
     UnfinishedTopUp,
-    find_corrections,
+    is_corrected_at_till,
     is_unposted,
     kept_top_ups,
 )
@@ -62,4 +62,4 @@ def is_due_to_guest(views: DeviceViews, top_up: UnfinishedTopUp) -> bool:
     for body, *_ in views.cards.account(top_up.tap.card).adjustments:
         if body.subject == top_up.tap.tap_id:
             return body.top_ups_minor > 0
-    return all(correction.serial != top_up.till.serial for correction in find_corrections(views, top_up))
+    return not is_corrected_at_till(views, top_up)

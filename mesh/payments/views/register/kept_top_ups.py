@@ -8,12 +8,12 @@ from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.fields import BODY, KIND, SEQ
 from mesh.payments.entries.kept_top_up import KeptTopUp, decode_kept_top_up
-from mesh.replication.trust import TrustView
+from mesh.payments.views.wristbands.view import WristbandsView
 
 
 class KeptTopUpsView:
-    def __init__(self, trust: TrustView, tables: Tables) -> None:
-        self._trust = trust
+    def __init__(self, cards: WristbandsView, tables: Tables) -> None:
+        self._cards, self._trust = cards, cards.trust
         self._entries: Table[tuple[bytes, int, bytes]] = tables.open("kept top-ups", decode=tuple, cached=True)
         """The log id, seq and body, by entry id."""
 
@@ -24,6 +24,7 @@ class KeptTopUpsView:
                 with suppress(PeerError):
                     decode_kept_top_up(fields[BODY])
                     self._entries[entry_id] = batch.log_id, fields[SEQ], fields[BODY]
+                    self._cards.fold_top_up_claim(Kind.KEPT_TOP_UP, batch.log_id, fields[SEQ], entry_id, fields[BODY])
 
     def trusted(self, serial: int | None = None) -> list[tuple[KnownHead, KeptTopUp]]:
         """Return the position and the body of each trusted entry of one till, or of all, by log id and seq."""

@@ -6,9 +6,12 @@ from typing import Final
 
 from mesh.core.kinds import Kind
 from mesh.payments.entries.case_decision import CaseDecision, decode_case_decision, decode_case_ruling
+from mesh.payments.entries.completed_top_up import CompletedTopUp, decode_completed_top_up
+from mesh.payments.entries.kept_top_up import decode_kept_top_up
 from mesh.payments.entries.manager_adjustment import (
     ADJUSTMENT_KINDS,
     ManagerAdjustment,
+    Reason,
     decode_manager_adjustment,
 )
 from mesh.payments.entries.top_up_credit import TopUpCredit, decode_top_up_credit
@@ -24,6 +27,8 @@ _DECISIONS: Final[Mapping[int, Callable[[bytes], CaseDecision]]] = {
     Kind.CASE_RULING: decode_case_ruling,
 }
 MANAGER_CLAIM_KINDS: Final = (Kind.CASE_DECISION, Kind.CASE_RULING, Kind.TOP_UP_CREDIT, *ADJUSTMENT_KINDS)
+TOP_UP_CLAIM_KINDS: Final = (Kind.KEPT_TOP_UP, Kind.COMPLETED_TOP_UP)
+"""The two entries of tills that together stand in for a manager's adjustment."""
 
 type ManagerClaim = CaseDecision | TopUpCredit | ManagerAdjustment
 
@@ -44,6 +49,26 @@ def decision_claim(decision: ManagerClaim, entry_id: bytes, log: int, seq: int) 
     return claim(consumed=b"", amount_minor=0, kind=int(Kind.MANAGER_ADJUSTMENT))  # Also for a refund.
 
 
+def top_up_claim(
+    kind: int, body: bytes, author: int, position: tuple[bytes, int, int]
+) -> tuple[bytes, ReimbursementClaim]:
+    """Return the wristband and the claim for one of :data:`TOP_UP_CLAIM_KINDS`, or raise `PeerError`.
+
+    `author` is the till's serial, and `position` has the entry's id prefix, log number and seq.
+    """
+    if kind == Kind.KEPT_TOP_UP:
+        tap = decode_kept_top_up(body).tap
+        card, body = tap.card, CompletedTopUp(tap.tap_id, tap.card, tap.amount_minor, author).payment
+    else:
+        card = decode_completed_top_up(body).card
+    return card, ReimbursementClaim(b"", b"", 0, *position, body, int(kind))
+
+
+def may_open_case(claim: ReimbursementClaim) -> bool:
+    """Return False for a claim that can change only the balance."""
+    return claim.kind != Kind.MANAGER_ADJUSTMENT and claim.kind not in TOP_UP_CLAIM_KINDS
+
+
 def signed_decisions(claims: Iterable[ReimbursementClaim]) -> Iterator[SignedDecision]:
     for claim in claims:
         if claim.decision and claim.kind in _DECISIONS:
@@ -57,11 +82,24 @@ def signed_top_up_credits(claims: Iterable[ReimbursementClaim]) -> Iterator[Sign
 
 
 def signed_adjustments(claims: Iterable[ReimbursementClaim]) -> Iterator[SignedAdjustment]:
+    """Yield the managers' adjustments, and the completions whose payment is among these claims."""
+    claims = list(claims)
+    kept = {claim.decision for claim in claims if claim.kind == Kind.KEPT_TOP_UP}
     for claim in claims:
         if claim.kind == Kind.MANAGER_ADJUSTMENT:
             yield SignedAdjustment(decode_manager_adjustment(claim.decision), claim.entry_id, claim.log, claim.seq)
+        elif claim.kind == Kind.COMPLETED_TOP_UP:
+            completed = decode_completed_top_up(claim.decision)
+            if completed.payment in kept:
+                yield SignedAdjustment(completed.as_adjustment(), claim.entry_id, claim.log, claim.seq)
 
 
 def has_adjustment(claims: Iterable[ReimbursementClaim], reasons: tuple[int, ...]) -> bool:
+    return any(_reason_of(claim) in reasons for claim in claims)
+
+
+def _reason_of(claim: ReimbursementClaim) -> int | None:
     """Every wristband may have an expiry, so decode nothing: the reason is the byte after the array's header."""
-    return any(claim.kind == Kind.MANAGER_ADJUSTMENT and claim.decision[1] in reasons for claim in claims)
+    if claim.kind == Kind.MANAGER_ADJUSTMENT:
+        return claim.decision[1]
+    return Reason.MISSING_TAPS if claim.kind == Kind.COMPLETED_TOP_UP else None

@@ -63,6 +63,8 @@ def _is_recognised(claim: ReimbursementClaim, rules: Rules) -> bool:
         Kind.CASE_RULING: rules.disputes_single_taps,
         Kind.TOP_UP_CREDIT: rules.credits_missing_top_ups,
         Kind.MANAGER_ADJUSTMENT: rules.has_adjustments,
+        Kind.KEPT_TOP_UP: rules.completes_top_ups,
+        Kind.COMPLETED_TOP_UP: rules.completes_top_ups,
     }[Kind(claim.kind)]
 
 

@@ -10,15 +10,12 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.wristband_block import WristbandBlock
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.factory import Wristband
-from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
 from tests.support.settlement.mishap import Mishap
 
 CAUSE = "Till, night 1: top-up EUR 50.00. Staff said that they kept the payment."
 CHOICE = "As things stand, the closing chooses: Interrupted top-ups and refunds: “Accept”"
 RESULT = "After the closing, EUR 250.00 is payable"
-NO_CREDIT = "Give no credit without receipt"
-TWICE = "If that was for the same loss, the guest gets EUR 50.00 twice."
 
 
 @pytest.fixture
@@ -40,7 +37,7 @@ def test_help_desk_sees_it_during_the_event_in_each_language_and_on_the_replacem
     with running_office(event.home, shared=True) as laptop, laptop.paired("Hana", "help_desk") as desk:
         for _ in range(2):  # The first visit must not leave its drafts in the snapshot.
             page = desk.get(address).text
-            assert CAUSE in page and f"( {event.number} )" in page and f"{CHOICE} {RESULT}. {NO_CREDIT}" in page
+            assert CAUSE in page and f"( {event.number} )" in page and f"{CHOICE} {RESULT}." in page
         page = desk.get(f"/wristbands?number={event.number}").text
         assert CAUSE in page and f"{RESULT} on the replacement, {wristband_number(replacement.card)}" in page
         assert "As things stand" not in desk.get(f"/wristbands?number={wristband_number(bystander.card)}").text
@@ -82,27 +79,3 @@ def test_page_names_an_error_and_shows_what_it_could_read(event, monkeypatch, fa
     with running_office(event.home) as browser:
         page = browser.get(f"/wristbands?number={event.number}").text
     assert "disk is unreadable" in page and shown in page
-
-
-def test_credit_without_receipt_is_named_before_and_after_signing(event):
-    event.guest.tap(event.other.log, Operation.REFUND, 50_00)
-    heads = ((stall.log, stall.log.head_seq, 0) for stall in (event.till, event.other))
-    event.logs.append(acknowledgements(event.venue, *heads))
-    event.command("night", "write-off", "Till", "Bar A", "Bar B")
-    event.command("night", "end-event")
-    address = f"/wristbands?number={event.number}"
-    with running_office(event.home) as browser:
-        page = browser.get(address).text
-        assert TWICE in page and "After the closing, EUR 300.00 is payable." in page
-        preview = browser.submit(browser.get("/closing"), "/closing/settle")
-        assert TWICE in preview.text
-        browser.confirm(preview)
-        page = browser.get(address).text
-        assert TWICE in page and "As things stand" not in page
-        assert "the organiser can make one before the payout" in page
-        event.claim()
-        run = browser.submit(browser.get("/payouts"), "/payouts/run").text
-        assert f"Such credits in this run: 1, for EUR 50.00 ({event.number})." in run
-        assert "make a correction before you sign" in run and "families" not in run
-        assert "made up for the same loss 50.00" in browser.get("/summary").text
-    assert event.balance() == 300_00

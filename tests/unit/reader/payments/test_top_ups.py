@@ -101,6 +101,7 @@ def test_cancelled_torn_top_up_that_reached_the_wristband_is_committed_later(wor
     bar.hold(chip, away_after_write=True)
     assert notices(bar.cancel()) == [TapNotice.NOT_WITHOUT_WRISTBAND]
     assert notices(bar.cancel()) == [TapNotice.NOTHING_TO_CANCEL], "the card must not be refunded yet"
+    bar.served()
     order(bar, 100)
     assert settled(bar.happens(Pay(CASH)))
     assert greens(bar.hold(chip)) and balance(bar, chip) == 2100
@@ -112,7 +113,7 @@ def test_cancelled_torn_top_up_that_missed_the_wristband_is_refunded(world, bar)
     chip = world.chip(100)
     charge_card(bar)
     bar.hold(chip, torn_after=10)
-    bar.cancel()
+    bar.cancel(), bar.served()
     order(bar, 300)
     bar.happens(Pay(CASH, 100))
     assert notices(bar.hold(chip)) == [TapNotice.FINISH_FIRST]

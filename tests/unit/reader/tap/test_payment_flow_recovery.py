@@ -209,6 +209,7 @@ def test_late_commit_of_a_top_up_keeps_the_cash_of_a_partially_paid_order(world,
     chip = world.chip(2000)
     bar.ring(Operation.TOP_UP, 500)
     bar.hold(chip, away_after_write=True)
+    bar.cancel(), bar.served()
     order(bar, 1000)
     bar.happens(Pay(CASH, 400))
     assert greens(bar.hold(chip)) and balance(bar, chip) == 2500

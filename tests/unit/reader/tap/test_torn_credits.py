@@ -5,7 +5,10 @@ from mesh.payments.entries.ticket import CreditPart
 from mesh.payments.views.wristbands.number import wristband_number
 from reader.card import read_card
 from reader.display.lines import format_line
+from reader.display.panel_parts import Choice
+from reader.display.panels import steady_panel
 from reader.orders.intent import Basket
+from reader.payments.abilities import Abilities
 from reader.tap.events import Arm, TapNotice
 from reader.tap.phases import Idle
 from reader.wristbands.authorisation import DeclineReason
@@ -138,6 +141,21 @@ def test_torn_void_and_top_up_reach_the_account_of_a_replaced_wristband(world, b
 
 
 @scenario
+def test_completed_top_up_is_forgotten_if_its_wristband_was_written_and_then_replaced(world, bar):
+    till, chip = world.counter("till"), world.chip(2000)
+    cancel_top_up(bar, chip, torn_after=10)
+    bar.served()
+    (torn,) = bar.machine.torn_intents
+    bar.interrupted.credited[torn.tap_id] = 5000
+    till.sale(500)
+    till.hold(chip)
+    reissue(world, till, chip, 1500)
+    till.hold(world.chip(0))
+    assert not bar.tick() and not bar.stored and not world.conflicts()
+    assert not bar.view.is_tap_aborted(torn.tap_id) and not bar.view.has_tap(chip.card, torn.tap_id)
+
+
+@scenario
 def test_torn_ticket_load_reaches_a_replaced_wristband_unless_another_tap_took_its_place(world, bar):
     till = world.counter("till")
     for spent_minor, notice in ((0, TapNotice.COUNTS_AS_PAID), (500, TapNotice.EARLIER_ORDER_NOT_CHARGED)):
@@ -177,9 +195,16 @@ def test_kept_cash_is_remembered_until_the_wristband_returns(world, bar):
 
 
 @scenario
-def test_question_about_the_money_ends_with_the_next_order(world, bar):
+def test_no_order_starts_before_the_question_about_the_money_is_answered(world, bar):
     first, second, other = world.chip(100), world.chip(100), world.counter("bar B")
     cancel_top_up(bar, first, away_after_write=True)
+    for interlude in (bar.cancel, lambda: bar.hold(second), bar.restart):
+        interlude()
+        (refusal,) = bar.happens(Arm(Basket(Operation.SALE, 50, bytes(16))))
+        assert "first say whether you kept" in format_line(refusal, EUR) and not greens(bar.hold(second))
+        assert steady_panel(bar.machine, EUR, Abilities()).choices == (Choice.SERVED, Choice.NOT_SERVED)
+    assert bar.void_last() == [refusal]
+    assert notices(bar.served()) == [TapNotice.MONEY_KEPT]
     bar.sale(50)
     assert greens(bar.hold(second)) and notices(bar.not_served()) == [TapNotice.NOTHING_TO_ANSWER]
     cancel_top_up(bar, second, away_after_write=True)

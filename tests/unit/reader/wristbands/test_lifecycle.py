@@ -77,8 +77,6 @@ def test_a_torn_top_up_is_cancelled_only_if_the_wristband_does_not_show_it(world
         else:
             bar.hold(chip, torn_after=50)
         assert notices(bar.cancel()) == [TapNotice.NOT_WITHOUT_WRISTBAND]
-        bar.sale(650)
-        assert greens(bar.hold(world.chip(2000))), "others are served meanwhile"
         assert bool(greens(bar.hold(chip))) is is_written
         assert balance(bar, chip) == left and not bar.stored
 

@@ -1,0 +1,76 @@
+"""A till completes an interrupted top-up instead of giving a second credit (spec/tap.md, "Completion").
+
+Suppose that Gate has kept 50.00 for a torn top-up, and the guest complains at Desk, where staff enter a credit without
+receipt. The tap logs that Gate's top-up is completed, which credits the account. The wristband is then read again, and
+gets a balance sync in place of the credit. Staff who meant another credit enter it once more.
+"""
+
+from typing import Final
+
+from mesh.core.kinds import Operation
+from mesh.messages import _
+from mesh.payments.entries.completed_top_up import CompletedTopUp
+from reader.orders.intent import Basket
+from reader.orders.operations import CREDIT, TOP_UPS
+from reader.tap.phases import Armed, Idle
+from reader.tap.state import TapContext, TapState
+from reader.tap.torn_credits import resolve_with_logs
+from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
+from reader.wristbands.interrupted_credits import InterruptedCredits
+from reader.wristbands.torn_tap import TornTapVerdict
+
+NOTHING_ELSE_ADDED: Final = _("This was an interrupted payment. Enter your amount again only if it is another one.")
+ASK_OFFICE: Final = _("Send the guest to the office, which credits an interrupted top-up or refund of {amount}.")
+ISSUE_FIRST: Final = _("Issue this wristband without an amount, then use Sync balance: its top-up is in the account.")
+SYNC_LATER: Final = _("An interrupted top-up is in the account. If the wristband lacks it, use Sync balance later.")
+
+
+def find_completions(state: TapState, presented: PresentedWristband, context: TapContext) -> list[CompletedTopUp]:
+    """Return the top-ups to complete before this wristband is served. Its open intent here is resolved first."""
+    phase = state.phase
+    own = (resolve_with_logs(torn, presented, context) for torn in state.torn_intents if torn.card == presented.card)
+    if not isinstance(phase, Idle | Armed) or any(verdict is not TornTapVerdict.UNCLEAR for verdict in own):
+        return []
+    if isinstance(phase, Armed) and _may_repeat(phase.basket, presented, context):
+        return context.interrupted_credits(presented.card).due
+    if isinstance(phase, Idle) or phase.basket.operation is Operation.PAYOUT:
+        return context.interrupted_credits(presented.card).certain
+    return []
+
+
+def instead_of(basket: Basket, presented: PresentedWristband, context: TapContext) -> Basket | TapRefusal | None:
+    """Return the balance sync or the refusal that replaces an order which may repeat an interrupted credit."""
+    if not _may_repeat(basket, presented, context) or context.terms is None:
+        return None
+    known, record = context.interrupted_credits(presented.card), presented.record
+    if basket.info is CREDIT and (open_minor := _open_minor(known)):
+        return _refusal(ASK_OFFICE.format(amount=context.terms.currency.format(open_minor)))
+    if not known.credited or presented.settlement.has_stale_correction():
+        return None
+    if record is None:
+        return _refusal(ISSUE_FIRST)
+    account_minor = presented.settlement.exact_minor()
+    if account_minor is None:  # Another till may have synced it. A top-up may still be a payment of its own.
+        return _refusal(SYNC_LATER) if basket.info is CREDIT else None
+    if account_minor <= record.balance:
+        return None
+    return Basket(Operation.REISSUE, account_minor, basket.tap_id, about=record.encode(), card=presented.card)
+
+
+def _may_repeat(basket: Basket, presented: PresentedWristband, context: TapContext) -> bool:
+    """A top-up states that it was paid. So only a person's is doubted, in cash, and for the interrupted amount."""
+    if basket.info is CREDIT:
+        return True
+    is_plain_top_up = basket.operation in TOP_UPS and basket.credit is None and basket.corrects is None
+    if not is_plain_top_up or not basket.may_ask or basket.is_paid_by_card:
+        return False
+    return basket.amount_minor in context.interrupted_credits(presented.card).amounts.values()
+
+
+def _open_minor(known: InterruptedCredits) -> int:
+    return known.undecided_minor + sum(top_up.amount_minor for top_up in known.due)
+
+
+def _refusal(text: str) -> TapRefusal:
+    status = _("Nothing was changed.")
+    return TapRefusal(DeclineReason.NOT_WRITTEN, text, _("One moment, please."), charge_status=status)
