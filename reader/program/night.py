@@ -157,6 +157,7 @@ class NightKeeper:
             async with self._lock:
                 state = machine()
                 is_idle = isinstance(state.phase, Idle) and state.phase.unpaid is None and state.partial is None
+                is_idle &= state.unanswered_top_up is None  # The answer must be logged at the bar that was paid.
                 if is_idle and device.bar != device.venue.bars().group_of(device.certificate.name) and self._has_room():
                     await enter_bar(device, self._open_intents())
                     self._on_change()

@@ -19,7 +19,9 @@ from reader.wristbands.authorisation import DeclineReason, PresentedWristband, T
 from reader.wristbands.interrupted_credits import InterruptedCredits
 from reader.wristbands.torn_tap import TornTapVerdict
 
-NOTHING_ELSE_ADDED: Final = _("This was an interrupted payment. Enter your amount again only if it is another one.")
+NOTHING_ELSE_ADDED: Final = _(
+    "An earlier, interrupted payment was added instead. If yours is a new one, enter it again."
+)
 ASK_OFFICE: Final = _("Send the guest to the office, which credits an interrupted top-up or refund of {amount}.")
 ISSUE_FIRST: Final = _("Issue this wristband without an amount, then use Sync balance: its top-up is in the account.")
 SYNC_LATER: Final = _("An interrupted top-up is in the account. If the wristband lacks it, use Sync balance later.")
@@ -49,12 +51,12 @@ def instead_of(basket: Basket, presented: PresentedWristband, context: TapContex
         return None
     if record is None:
         return _refusal(ISSUE_FIRST)
-    account_minor = presented.settlement.exact_minor()
-    if account_minor is None:  # Another till may have synced it. A top-up may still be a payment of its own.
-        return _refusal(SYNC_LATER) if basket.info is CREDIT else None
-    if account_minor <= record.balance:
-        return None
-    return Basket(Operation.REISSUE, account_minor, basket.tap_id, about=record.encode(), card=presented.card)
+    # Credits in missing writes are netted against the completed top-ups, since one may be another till's sync.
+    if (account_minor := presented.settlement.movable_minor()) > record.balance:
+        return Basket(Operation.REISSUE, account_minor, basket.tap_id, about=record.encode(), card=presented.card)
+    if basket.info is CREDIT and presented.settlement.exact_minor() is None:
+        return _refusal(SYNC_LATER)
+    return None
 
 
 def _may_repeat(basket: Basket, presented: PresentedWristband, context: TapContext) -> bool:

@@ -40,6 +40,8 @@ STORIES = {
     "one payment arrived": (f"{KEPT} pocket_cash=50 top_up@B=50 {COUNT}", 60, 60),
     "back at the first till": (f"{KEPT} refund@B=500 check_balance {COUNT}", 60, 60),
     "two partitions": (f"{KEPT} partition@A refund@B=500 refund=500 connect_all {COUNT}", 60, 60),
+    "purchase, then replacement": (f"{KEPT} partition@A buy@C=5 {REPLACED} connect_all", 55, 55),
+    "purchase at an offline bar": (f"{KEPT} partition@C buy@C=5 refund@B=500 connect_all", 55, 55),
     "first till lost": (f"{KEPT} lose@A refund@B=500", 60, 60),
     "reached the chip": (f"{KEPT.replace('!b', '!a')} partition@A refund@B=500 connect_all", 60, 60),
     "reached the lost chip": (f"{KEPT.replace('!b', '!a')} {REPLACED}", 60, 60),

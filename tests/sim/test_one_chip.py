@@ -10,7 +10,7 @@ KEPT = "top_up=10 top_up=50#4!bc"
 ONE_CHIP = {
     "finder": f"{KEPT} partition@C lose_wristband thief.buy@C=5 ask_at_till@B",
     "own purchase": f"{KEPT} partition@C buy@C=5 lose_wristband ask_at_till@B",
-    "purchase before the replacement": f"{KEPT} partition@A buy@C=5 lose_wristband ask_at_till@B",
+    "purchase before the replacement": "top_up=10 partition@A top_up=50#4!bc buy@C=5 lose_wristband ask_at_till@B",
     "replaced twice": f"{KEPT} partition@C buy@C=5 lose_wristband ask_at_till@B lose_wristband ask_at_till@B",
 }
 TWO_CHIPS = {

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 import pytest
 
 from tests.support.browser.chromium import Chromium
-from tests.support.browser.monkey.errands import ERRANDS, LAST_GUEST, OPEN_DRAWER, PAUSE
+from tests.support.browser.monkey.errands import ERRANDS, LAST_GUEST, OPEN_DRAWER, PAUSE, RELOAD, RESTART, Tap
 from tests.support.browser.monkey.rig import SOUND_ALLOWED, Post, Rig
 from tests.support.browser.monkey.staff import Staff
 from tests.support.processes.panel_clock import hold_panels
@@ -75,3 +75,12 @@ def test_errands_reach_the_hard_cases(start_shift, post, situations):
         complete(staff, errand)
         staff.return_to_selling()
     assert {*+staff.checks.reached} >= situations | {"restart", "interrupted tap"}
+
+
+def test_till_insists_on_the_answer_and_then_completes_the_top_up(start_shift):
+    staff = start_shift(Post.TILL)
+    complete(staff, (*OPEN_DRAWER, "More", "Top up", "20", Tap("poor", 20), "Cancel", RESTART, "Cancel", RELOAD, PAUSE))
+    assert staff.view.word == "MONEY KEPT?"
+    assert not staff.view.takes_orders
+    complete(staff, ("Yes", PAUSE, "More", "Top up", "20", Tap("poor")))
+    assert staff.view.light == "amber" and "interrupted payment was added instead" in staff.view.text

@@ -165,7 +165,7 @@ def top_up_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
             f"A {name} of {wording.money(tap.amount_minor)} for wristband {number} was interrupted at "
             f"{unfinished.till.name}, and is not credited yet."
         )
-        remedy = advise("The closing decides it, so give no credit without receipt for it. ", SETTLE_LATER)
+        remedy = advise("The closing decides it, unless the guest returns to a till. ", SETTLE_LATER)
         yield Problem("unfinished_top_up", Severity.WARNING, number, text, remedy, tap.amount_minor, tap.tap_id.hex())
 
 

@@ -27,6 +27,7 @@ def _define_bars(festival: Festival) -> None:
 def move_register(festival: Festival, step: Step) -> None:
     """Run `venue bars set`, or `venue bars remove` for the last choice."""
     office, register = festival.venue.office, festival.reader(step).certificate.name
+    festival.counters.answer_open_question(festival.reader(step))  # A register waits for that before it moves.
     if not office.venue.bars():
         _define_bars(festival)
     adjustments.assign_traders(festival)

@@ -41,7 +41,7 @@ def test_help_desk_sees_it_during_the_event_in_each_language_and_on_the_replacem
         page = desk.get(f"/wristbands?number={event.number}").text
         assert CAUSE in page and f"{RESULT} on the replacement, {wristband_number(replacement.card)}" in page
         assert "As things stand" not in desk.get(f"/wristbands?number={wristband_number(bystander.card)}").text
-        assert "The closing decides it, so give no credit without receipt for it." in desk.get("/overview").text
+        assert "The closing decides it, unless the guest returns to a till." in desk.get("/overview").text
         german, french = (desk.get(f"{address}&lang={language}").text for language in ("de", "fr"))
     assert "Unterbrochene Aufladungen" in german and "Abend 1: Aufladung EUR 50,00" in german
     assert "Nach dem Abschluss sind EUR 250,00 auszahlbar." in german

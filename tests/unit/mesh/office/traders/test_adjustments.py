@@ -18,8 +18,12 @@ from mesh.office.traders.lost_tills import LOST_PAYOUT_NOTE
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement_json import decode_statement, encode_statement
 from mesh.payments.archive.container import create_signed_zip
+from mesh.payments.entries.completed_top_up import CompletedTopUp
+from mesh.payments.entries.end import UnfinishedTap
+from mesh.payments.entries.kept_top_up import KeptTopUp
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import NightEvent
+from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.top_up_credit import TopUpCredit
 from mesh.payments.entries.wristband_record import key_id
@@ -455,4 +459,17 @@ def test_credited_top_up_in_a_forked_log_is_deducted_once(tmp_path, accepted_min
     assert event.due() == {"Anna": 500 - 2000}
     credit_top_up(event, bar, 2000, count=2, number=2)
     assert event.due() == {"Anna": 500 - 4000}
+    event.verify(event.issue()["Anna"]["evidence"])
+
+
+def test_completed_top_up_is_in_the_statement_of_the_till_that_kept_it(tmp_path):
+    event = TraderEvent(tmp_path, "A")
+    (bar,) = event.bars
+    event.run("assign", "Anna", "Bar A", "--commission", "10")
+    torn = UnfinishedTap(b"t" * 16, Operation.TOP_UP, 5000, event.guest.card)
+    bar.log.append(Kind.KEPT_TOP_UP, KeptTopUp(torn, PaymentMethod.CASH).encode())
+    control = LogWriter(event.till.device, Lane.CONTROL)
+    control.append(Kind.COMPLETED_TOP_UP, CompletedTopUp(torn.tap_id, torn.card, 5000, bar.serial).encode())
+    event.logs.append(control)
+    assert event.due() == {"Anna": -5000}
     event.verify(event.issue()["Anna"]["evidence"])
