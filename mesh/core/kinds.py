@@ -154,6 +154,8 @@ class Kind(IntEnum):
     """The process that writes this log does not download other sites' sales; telemetry lane."""
     RELEASE = 81
     """The releases that the process that writes this log and its settlement services run; telemetry lane."""
+    COMPLETED_TOP_UP = 83
+    """A till credits a torn top-up whose payment was kept; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

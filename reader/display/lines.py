@@ -164,8 +164,9 @@ def notice_text(screen: Amber | CommandRejected, currency: Currency, abilities: 
 def _tap_notice_text(screen: Amber, currency: Currency, abilities: Abilities) -> str:
     notice, previous, order = screen.notice, screen.previous, order_text(screen, currency)
     text: str = TAP_NOTICES[notice].staff.format(order=order)
-    if notice is TapNotice.CONFIRM_CREDIT:
-        return sentences(screen.note, text)
+    if notice is TapNotice.NOT_WITHOUT_WRISTBAND and screen.note and not screen.is_ticket:  # Staff must answer first.
+        text = _("Tap the wristband again before you return any money: it may already have the {order}.")
+        return sentences(text.format(order=order), screen.note)
     if notice is TapNotice.NOT_WITHOUT_WRISTBAND and is_started_refund(screen.order):  # No other guest can be served.
         text = _("Tap the wristband again before you return any more money: it may already have the {order}.")
         return text.format(order=order)

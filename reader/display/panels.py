@@ -168,8 +168,7 @@ def steady_panel(
         case Idle():
             return _idle(state, currency, abilities, obstacle, backlog)
         case Armed():
-            panel = _confirm_credit(phase.basket, currency, abilities) or _armed(phase, currency, abilities)
-            return _with_breakdown(panel, phase, currency)
+            return _with_breakdown(_armed(phase, currency, abilities), phase, currency)
         case Unfinished(intent=intent) if intent == state.given_up:
             panel = _amber(order_notice(TapNotice.CANNOT_FOLLOW, intent), currency, abilities)
             return replace(panel, choices=(Choice.CANCEL,))
@@ -225,7 +224,8 @@ def _idle(
         amount, answers = currency.format(top_up.cash_minor or top_up.amount_minor), (Choice.SERVED, Choice.NOT_SERVED)
         request = _("Please tap your wristband again.")
         title = _("MONEY KEPT?") if top_up.credit is None else _("WRISTBAND KEPT?")
-        return Panel(Light.AMBER, title, amount, request, question_about(top_up), (*answers, *new_orders))
+        choices = answers if state.unanswered_top_up else (*answers, *new_orders)
+        return Panel(Light.AMBER, title, amount, request, question_about(top_up), choices)
     if state.cancelled_order is not None:
         panel = _amber(cancellation_notice(state.cancelled_order), currency, abilities)
         return replace(panel, choices=(Choice.SERVED,))
@@ -248,14 +248,6 @@ def _idle(
     else:
         title, staff = _("CATCHING UP"), _("You can sell. Earlier sales are still loading.")
     return Panel(Light.PLAIN, title, "", attendee, staff, choices)
-
-
-def _confirm_credit(basket: Basket, currency: Currency, abilities: Abilities) -> Panel | None:
-    """Keep the warning about a credit without receipt on the screen until staff cancel, or tap again."""
-    if basket.info is not CREDIT or not basket.note:
-        return None
-    question = replace(order_notice(TapNotice.CONFIRM_CREDIT, basket), note=basket.note)
-    return replace(_amber(question, currency, abilities), choices=(Choice.CANCEL,))
 
 
 def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
@@ -358,6 +350,8 @@ def _green(screen: Green, currency: Currency, cash_increment: int) -> Panel:
     if intent.operation in SHOWS_NUMBER or operation is CREW_ALLOWANCE:
         staff = sentences(staff, _("Wristband {number}").format(number=wristband_number(intent.card)))
     attendee = _("Your balance: {amount}").format(amount=currency.format(screen.balance_minor))
+    if screen.warning:  # Staff may have taken money for an order that was not carried out.
+        return Panel(Light.AMBER, title, _amount(amount, currency), attendee, screen.warning)
     return Panel(Light.GREEN, title, _amount(amount, currency), attendee, staff)
 
 

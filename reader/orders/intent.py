@@ -80,7 +80,7 @@ class Basket:
     served: frozenset[bytes] | None = None
     """For a queue of crew allowances, the wristbands that have had theirs."""
     may_ask: bool = False
-    """True if a person entered the order, and has not been asked to confirm it by a second tap."""
+    """True if a person entered the order, who can be told to enter it again."""
 
     @property
     def corrected_minor(self) -> int:

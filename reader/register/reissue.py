@@ -43,6 +43,7 @@ from reader.register.dispute import reimburse_side, reimbursement_text
 from reader.tap.commands import NewOrder
 from reader.tap.events import Balance, Red
 from reader.tap.venue_views import NO_CURRENCY, writer_name
+from reader.wristbands.interrupted_credits import find_interrupted_credits
 from reader.wristbands.statement import REISSUE_REASONS, side_lines
 
 type LastPresented = Balance | Red | None
@@ -88,6 +89,8 @@ async def parse_account_command(
             is_lost = bool(device.views.blocks.in_force(card, device.cards))
             cashier = signer() if await _check_request(device, card, request, is_lost=is_lost) else None
             is_recorded = request.side is not None and await reimburse_side(device, card, request.side, authorise)
+            for top_up in find_interrupted_credits(device.views, card).certain:
+                await device.append(Lane.CONTROL, Kind.COMPLETED_TOP_UP, top_up.encode())
             sync = await _sync_replacement(device, card, sighted)
             order = sync or await _reissue(device, card, sighted(card), is_dispute_recorded=is_recorded)
             if cashier is not None:

@@ -44,6 +44,7 @@ from reader.payments.split import partial_after_abort, partial_after_commit
 from reader.payments.top_up_voids import card_refund_after
 from reader.tap import events
 from reader.tap.approvals import OutstandingApprovals
+from reader.tap.completion import find_completions
 from reader.tap.events import TapNotice
 from reader.tap.machine import TapContext, TapState, handle, has_timed_out, is_confirmed_by_tap, start
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, Unfinished
@@ -206,14 +207,15 @@ class Checkout:
         self._last_read: tuple[bytes, list[bytes]] | None = None
         """The latest wristband and its records. :meth:`tick` examines them, so that no tap waits for that."""
         self._sightings_logged = 0
+        self._completed = set[bytes]()
+        """The tap ids that this process has completed. An entry without effect must not be repeated forever."""
 
     def handle(self, event: events.Event) -> None:
         """Apply an event and queue its effects. Raise `UnexpectedTapEvent` if the phase does not allow it."""
         if isinstance(event, events.WristbandRead) and is_confirmed_by_tap(self.machine, self._now_us()):
             self.handle(events.CardCharged())
-        if isinstance(event, events.WristbandRead) and event.presented.settlement.credited_top_ups:
-            self.machine, effects = drop_credited_top_up(self.machine, event.presented, self.context())
-            self.pending += effects
+        if isinstance(event, events.WristbandRead) and self._settle_top_ups(event.presented):
+            return
         before = self.machine
         if before.partial is not None and before.partial.order.top_up is not None:
             self._seen_orders.add(before.partial.order.nonce)
@@ -229,6 +231,23 @@ class Checkout:
         self.pending += effects
         self._release_abandoned_approvals()
         self.on_step(before, event)
+
+    def _settle_top_ups(self, presented: PresentedWristband) -> bool:
+        """Deal with a wristband's interrupted top-ups. Return True if it must then be read again."""
+        if self.machine.torn_intents:
+            self.machine, effects = drop_credited_top_up(self.machine, presented, self.context())
+            self.pending += effects
+        if Role.TILL not in self._identity.roles:
+            return False
+        due = find_completions(self.machine, presented, self.context())
+        top_ups = tuple(top_up for top_up in due if top_up.tap_id not in self._completed)
+        if not top_ups or self._storage_obstacle():
+            return False
+        self._completed.update(top_up.tap_id for top_up in top_ups)
+        amount_minor = sum(top_up.amount_minor for top_up in top_ups)
+        notice = events.Amber(TapNotice.TOP_UP_COMPLETED, top_ups[0].tap_id, Operation.TOP_UP, amount_minor)
+        self.pending += events.LogCompletions(top_ups), events.Show(notice)
+        return True
 
     def _ask_about_card_refund(self, skipped: Container[bytes]) -> bool:
         """Ask about a refund that is still due, between orders. Return False if there is none."""
@@ -261,7 +280,7 @@ class Checkout:
             *of_intents,
             venue.ticket_credit,
             self._remainder_after,
-            venue.credit_warning,
+            venue.interrupted_credits,
         )
 
     def _usable_after(self, intent: Intent) -> int:
@@ -400,7 +419,7 @@ class Checkout:
             case events.CommitEntry(intent=intent):
                 (opened,) = (opened for opened in self.machine.open_intents if opened.intent.tap_id == intent.tap_id)
                 return self._commit(replace(opened, intent=intent), self.machine.partial)
-            case events.PostCredit() | events.RecordKept() | events.LogSightings():
+            case events.PostCredit() | events.RecordKept() | events.LogSightings() | events.LogCompletions():
                 return self._between_taps(effect)
             case events.AbortEntry(intent=intent):
                 return abort_transaction(intent, self.machine.partial)
@@ -438,7 +457,12 @@ class Checkout:
             return None
         return events.Green(intent, self._usable_after(intent), 0.0, False, self._remainder_after(intent))
 
-    def _between_taps(self, effect: events.PostCredit | events.RecordKept | events.LogSightings) -> JournalTransaction:
+    def _between_taps(
+        self, effect: events.PostCredit | events.RecordKept | events.LogSightings | events.LogCompletions
+    ) -> JournalTransaction:
+        if isinstance(effect, events.LogCompletions):
+            entries = (EntryDraft(Lane.CONTROL, Kind.COMPLETED_TOP_UP, top_up.encode()) for top_up in effect.top_ups)
+            return JournalTransaction(tuple(entries), (), None)
         if isinstance(effect, events.RecordKept):
             return kept_transaction(effect.opened)
         if isinstance(effect, events.LogSightings):

@@ -20,6 +20,7 @@ from mesh.replication.trust import TrustView
 from reader.orders.intent import OpenIntent, SalesState
 from reader.tap.events import Event
 from reader.wristbands.authorisation import PresentedWristband
+from reader.wristbands.interrupted_credits import InterruptedCredits
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from reader.wristbands.statement import MiniStatement
 from reader.wristbands.terms import VenueTerms
@@ -127,8 +128,8 @@ class TapVenue(Protocol):
         """Return the credit of the ticket with this id, and its loads."""
         ...
 
-    def credit_warning(self, card: bytes) -> str:
-        """Return what staff must know before they credit this wristband without a receipt, or an empty string."""
+    def interrupted_credits(self, card: bytes) -> InterruptedCredits:
+        """Return the interrupted credits of this wristband and its predecessors."""
         ...
 
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:

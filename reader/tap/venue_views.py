@@ -51,7 +51,7 @@ from reader.wristbands.account_usage import (
     usable_after,
 )
 from reader.wristbands.authorisation import PresentedWristband
-from reader.wristbands.interrupted_credits import describe_interrupted_credits
+from reader.wristbands.interrupted_credits import InterruptedCredits, find_interrupted_credits
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
 from reader.wristbands.own_money import likely_allowance_minor, possible_allowance_minor
@@ -149,8 +149,8 @@ class VenueViews:
     def ticket_credit(self, ticket: bytes) -> TicketCredit:
         return self._views.tickets.credit(ticket)
 
-    def credit_warning(self, card: bytes) -> str:
-        return describe_interrupted_credits(self._views, card, self.currency)
+    def interrupted_credits(self, card: bytes) -> InterruptedCredits:
+        return find_interrupted_credits(self._views, card)
 
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
         return [due.refund for due in self._views.card_refunds.due(serial)]
@@ -186,6 +186,7 @@ class VenueViews:
             presumed_verdict=self._presumed_verdict(card, record.seq, digest),
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
             exact_minor=lambda: balance_at_reader(cards, record).exact_minor,
+            movable_minor=lambda: balance_at_reader(cards, record).available_minor,
             held_back_minor=partial(held_back_minor, cards, card),
             inherits_from=partial(inherits_from, cards, card),
             deducted_minor=deducted_minor(cards, record),

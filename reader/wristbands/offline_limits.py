@@ -96,6 +96,8 @@ class SettlementStatus:
     """The `attempt` for a new request."""
     exact_minor: Callable[[], int | None] = field(default=lambda: None, compare=False, repr=False)
     """Looks up the account's balance for a payout; None if a write to the wristband is unexplained."""
+    movable_minor: Callable[[], int] = field(default=lambda: 0, compare=False, repr=False)
+    """Looks up what the account has at least, whatever those writes were."""
     deducted_minor: int = 0
     """The part of the record's balance that was adjusted or cancelled, and that no tap may take."""
     credited_top_ups: Collection[bytes] = frozenset()

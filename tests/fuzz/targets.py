@@ -65,6 +65,7 @@ from mesh.payments.entries.backend import (
 from mesh.payments.entries.card_refund import CardRefund, RefundState, decode_card_refund
 from mesh.payments.entries.case_decision import CaseAction, CaseDecision, decode_case_decision, decode_case_ruling
 from mesh.payments.entries.clocks import ClockOffset, decode_clocks, encode_clocks
+from mesh.payments.entries.completed_top_up import CompletedTopUp, decode_completed_top_up
 from mesh.payments.entries.confirmation import decode_confirmation, encode_confirmation
 from mesh.payments.entries.device_return import DeviceReturn, decode_device_return
 from mesh.payments.entries.end import EndBody, UnfinishedTap, decode_end
@@ -246,6 +247,12 @@ def _read_release_report(data):
 def _read_kept_top_up(data):
     """Further fields are ignored, so they are copied."""
     known = decode_array(decode_kept_top_up(data).encode(), bytes_max=len(data))
+    return encode([*known, *decode_array(data, bytes_max=len(data))[len(known) :]])
+
+
+def _read_completed_top_up(data):
+    """Further fields are ignored, so they are copied."""
+    known = decode_array(decode_completed_top_up(data).encode(), bytes_max=len(data))
     return encode([*known, *decode_array(data, bytes_max=len(data))[len(known) :]])
 
 
@@ -439,6 +446,9 @@ PLAIN: Final = {
         _read_kept_top_up,
         (KeptTopUp(UnfinishedTap(bytes(16), Operation.TOP_UP, 2002, bytes(8)), PaymentMethod.CASH, -2, 7).encode(),),
         bytes_max=96,
+    ),
+    "completed top-up": Target(
+        _read_completed_top_up, (CompletedTopUp(bytes(16), bytes(8), 2002, 7, 2, "Gate").encode(),), bytes_max=96
     ),
     "manager adjustment": Target(
         lambda data: decode_manager_adjustment(data).encode(),

@@ -29,7 +29,7 @@ STORIES = {
     # The story, and the euros that the guest lacks once the reissue is accepted.
     "nothing else": (f"top_up {REPLACED} {REVOKED}", 0),
     "late top-up": (f"{LATE} {REVOKED}", 30),
-    "torn top-up": (f"top_up top_up@B=30#4!bc {REPLACED} {REVOKED}", 30),
+    "torn top-up": (f"top_up partition@B top_up@B=30#4!bc {REPLACED} {REVOKED}", 30),
     "own purchase": (f"top_up partition@B top_up@B=30 buy@B=5 {REPLACED} {REVOKED}", 25),
     "finder's purchase": (f"{LATE} thief.buy@B=5 {REVOKED}", 30),
     "only a finder's purchase": (f"top_up {REPLACED} thief.buy@B=5 {REVOKED}", 0),

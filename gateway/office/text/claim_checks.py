@@ -4,13 +4,12 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from mesh.core.text import format_count, format_list
-from mesh.messages import join
 from mesh.office.payouts.claim_checks import MANY_CLAIMS, ClaimChecks, SharedAccount, Transfer, sum_transfers
 from mesh.office.payouts.payee import mask_account
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.labels import format_local_minute
 from mesh.payments.formatting.table import format_table
-from mesh.payments.remedies import Caution, CorrectAmount, ListClaims, advise, option
+from mesh.payments.remedies import Caution, ListClaims, advise, option
 from mesh.payments.views.wristbands.number import wristband_number
 
 TITLE: Final = "Check before you sign"
@@ -21,9 +20,6 @@ _ADVICE: Final = advise(
     option("use 'tapmesh payouts reject'", "reject it"),
     " before you sign, and ask the guest for proof. You can choose it again later.",
     ListClaims().phrase(" '{}' lists them.", ""),
-)
-_TWICE_ADVICE: Final = advise(
-    "If a guest was credited twice, and their history shows no correction yet, ", CorrectAmount(), " before you sign."
 )
 
 
@@ -46,11 +42,7 @@ def describe_checks(checks: ClaimChecks, currency: Currency) -> CheckText:
         for account in accounts[:_ACCOUNTS_SHOWN_MAX]:
             amount = currency.format(sum_transfers(account.transfers))
             rows.append((_masked(account), f"{account.claimed:,}", f"{len(account.transfers):,}", amount))
-    advice = [_ADVICE] if warnings else []
-    if checks.credited_twice:
-        warnings.append(_twice_warning(checks.credited_twice, currency))
-        advice.append(_TWICE_ADVICE)
-    return CheckText(warnings, rows, join(" ", advice))
+    return CheckText(warnings, rows, _ADVICE if warnings else "")
 
 
 def check_lines(checks: ClaimChecks, currency: Currency) -> list[str]:
@@ -91,14 +83,6 @@ def _accounts_warning(accounts: Sequence[SharedAccount], currency: Currency) -> 
     return Caution(text)
 
 
-def _twice_warning(transfers: Sequence[Transfer], currency: Currency) -> str:
-    numbers = format_list([wristband_number(transfer.claim.wristband) for transfer in transfers], _NAMES_SHOWN_MAX)
-    return Caution(
-        "A till's credit without receipt may repeat one that the guest got anyway. Such credits in this run: "
-        f"{_count_and_sum(transfers, currency)} ({numbers})."
-    )
-
-
 def _count_and_sum(transfers: Sequence[Transfer], currency: Currency) -> str:
     return f"{len(transfers):,}, for {currency.format(sum_transfers(transfers))}"
 
@@ -122,7 +106,6 @@ def check_fields(checks: ClaimChecks) -> dict[str, Any]:
         "shared_accounts": accounts,
         "missing_devices": [{"name": device.name, "since_ms": device.since_ms} for device in checks.missing],
         "claims_after_loss": _total_fields(checks.after_loss),
-        "credited_twice": _total_fields(checks.credited_twice),
     }
 
 

@@ -42,6 +42,7 @@ _KIND_NAMES: Final[dict[int, str]] = {
     Kind.DEVICE: "enrolment",
     Kind.END: "close or shutdown",
     Kind.KEPT_TOP_UP: "payment for an interrupted top-up",
+    Kind.COMPLETED_TOP_UP: "completion of an interrupted top-up",
     Kind.RECEIPT: "acknowledgement",
     Kind.ACK_BATCH: "acknowledgement batch",
     Kind.REISSUE_OVERRIDE: "approval of a replacement",

@@ -22,7 +22,7 @@ from gateway.settlement.accounting.online_checks import OnlineCheckTable
 from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import SUMMED_ACCOUNTS, LedgerRows, WristbandSums
 from gateway.settlement.accounting.wristbands import LedgerWristbands
-from mesh.core.kinds import Kind, Operation
+from mesh.core.kinds import Operation
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.manager_adjustment import EXCEPT_EXPIRY, ManagerAdjustment
 from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction, is_premature
@@ -30,7 +30,7 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import ReimbursementClaim, WristbandAccount
 from mesh.payments.views.wristbands.carry import has_reissue
-from mesh.payments.views.wristbands.claims import has_adjustment, signed_adjustments
+from mesh.payments.views.wristbands.claims import has_adjustment, may_open_case, signed_adjustments
 
 type PostedCallback = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
 """Receives the new independent taps by wristband, and the wristbands that were recomputed."""
@@ -236,9 +236,7 @@ class WristbandAccounts:
     def claims(self) -> list[tuple[bytes, list[ReimbursementClaim]]]:
         """Return the tills' and managers' claims, sorted by wristband. Omit wristbands that have only adjustments."""
         return sorted(
-            (wristband, claims)
-            for wristband, claims in self._ingest.claims.items()
-            if any(claim.kind != Kind.MANAGER_ADJUSTMENT for claim in claims)
+            (wristband, claims) for wristband, claims in self._ingest.claims.items() if any(map(may_open_case, claims))
         )
 
     def takings_adjustments(self) -> list[ManagerAdjustment]:

@@ -11,7 +11,7 @@
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -34,7 +34,7 @@ from mesh.core.chain import BrokenLink, EntryBatch, Genesis, parse_genesis, spli
 from mesh.core.codec import decode_unchecked
 from mesh.core.entry import NO_PREV, SIGNATURE_BYTES, Position, decode_entry
 from mesh.core.fork import ForkProof, check_fork_proof, prove_fork
-from mesh.core.kinds import SELLING, Kind, Operation, Role
+from mesh.core.kinds import SELLING, Kind, Lane, Operation, Role
 from mesh.core.quota import branches_allowed
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
@@ -46,10 +46,17 @@ from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.sighting import logs_sightings
 from mesh.payments.entries.tap_body import AbortBody, decode_abort
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.quota_text import quota_problem
 from mesh.payments.views.wristbands.account import ReimbursementClaim
 from mesh.payments.views.wristbands.carry import has_reissue
-from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS, has_adjustment, signed_adjustments
+from mesh.payments.views.wristbands.claims import (
+    MANAGER_CLAIM_KINDS,
+    TOP_UP_CLAIM_KINDS,
+    has_adjustment,
+    signed_adjustments,
+    top_up_claim,
+)
 from mesh.payments.views.wristbands.payouts import EntryPosition, PayoutsView
 from mesh.payments.views.wristbands.sightings import SightingsView
 from mesh.replication.frontier import TooManyBranches, TooManyLogs
@@ -95,7 +102,7 @@ class LedgerIngest:
         self._abortable: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """The wristbands whose claims an abort can affect, by their entry id or by the record that ends a gap."""
         for row in rows.held(ClaimRow):
-            self._index_claim(row.card, row.to_claim())
+            self._index_claim(row.card, self._load_claim(row))
         self._payouts = PayoutsView(
             Tables(),
             lambda entry: not logs.contexts[entry.log].is_contested(entry.seq, entry.entry_id),
@@ -304,6 +311,7 @@ class LedgerIngest:
             self._invalidate_aborted(log, abort)
         for wristband, claim in contents.claims:
             self._add_claim(wristband, claim)
+        self._add_top_up_claims(contents.top_up_claims)
         for seen in contents.sightings if self._sightings is not None else ():
             self.sightings.add(*seen)
         for seq, entry_id, kind, body in contents.payouts:
@@ -318,6 +326,7 @@ class LedgerIngest:
             self._logs.apply_manager_entry(log, *manager_entry)
         self._rows.add_taken(contents.stock_withdrawals)
         if self._logs.rules_version() != rules:
+            self._add_top_up_claims(self._stored_top_up_claims())
             self.dirty.update(self.claims, self.payouts.wristbands(), self._with_versioned_taps())
             self._sightings = None
             for revoked in self._logs.revoked_logs():
@@ -345,18 +354,38 @@ class LedgerIngest:
                 self.dirty.add(response.card)
 
     def _add_claim(self, wristband: bytes, claim: ReimbursementClaim) -> None:
-        if not claim.decision:
+        if not claim.decision or claim.kind in TOP_UP_CLAIM_KINDS:
             self._rows.keep(ClaimRow.from_claim(wristband, claim))
         self._index_claim(wristband, claim)
         self.dirty.add(wristband)
+
+    def _add_top_up_claims(self, claims: Iterable[tuple[bytes, ReimbursementClaim]]) -> None:
+        """Under earlier rules they get no row, so that a ledger which an earlier version posted passes its audit."""
+        if rules_of(self._logs.rules_version()).completes_top_ups:
+            for wristband, claim in claims:
+                if claim not in self._claims[wristband]:
+                    self._add_claim(wristband, claim)
+
+    def _stored_top_up_claims(self) -> Iterator[tuple[bytes, ReimbursementClaim]]:
+        tills = [log for log in self._logs.by_id.values() if Role.TILL in log.certificate.roles]
+        for log, entry in list(self._logs.entries_of(tills, TOP_UP_CLAIM_KINDS)):
+            yield from classify_entries(log, [(entry.seq, entry.id, entry.kind, entry.body)], self._root).top_up_claims
+
+    def _load_claim(self, row: ClaimRow) -> ReimbursementClaim:
+        """The row of a claim about a top-up names no record, and only locates its entry."""
+        if row.consumed:
+            return row.to_claim()
+        log, body = self._logs.by_number[row.log], self._logs.body(row.log, row.seq, row.entry_id)
+        kind = Kind.KEPT_TOP_UP if log.lane is Lane.MONEY else Kind.COMPLETED_TOP_UP
+        return top_up_claim(kind, body, log.certificate.serial, (row.entry_id, row.log, row.seq))[1]
 
     def _index_claim(self, wristband: bytes, claim: ReimbursementClaim) -> None:
         if claim.kind == Kind.MANAGER_ADJUSTMENT and not self._posts_payouts:
             return
         self._claims[wristband].append(claim)
         self._abortable[claim.entry_id].add(wristband)
-        if has_adjustment([claim], (Reason.MISSING_TAPS,)):
-            for signed in signed_adjustments([claim]):
+        if has_adjustment([claim], (Reason.MISSING_TAPS,)) or claim.kind == Kind.KEPT_TOP_UP:
+            for signed in signed_adjustments(self._claims[wristband]):
                 self._abortable[signed.body.subject].add(wristband)
 
     def quarantine(self, log: LedgerLog, seq: int, entry_id: bytes, reason: str) -> None:

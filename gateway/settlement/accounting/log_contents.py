@@ -25,7 +25,7 @@ from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.online_check import CheckRequest, CheckResponse, decode_check_response
 from mesh.payments.views.lists.stock import StockMovement, stock_movements
 from mesh.payments.views.wristbands.account import ReimbursementClaim
-from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS, decision_claim
+from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS, TOP_UP_CLAIM_KINDS, decision_claim, top_up_claim
 from mesh.payments.views.wristbands.payouts import EntryPosition
 
 _LEDGER_KINDS: Final = frozenset(
@@ -44,6 +44,7 @@ class LogContents:
     transactions: list[tuple[bytes, Transaction]] = field(default_factory=list)
     aborts: list[tuple[AbortBody, int, bytes]] = field(default_factory=list)
     claims: list[tuple[bytes, ReimbursementClaim]] = field(default_factory=list)
+    top_up_claims: list[tuple[bytes, ReimbursementClaim]] = field(default_factory=list)
     payouts: list[tuple[int, bytes, int, bytes]] = field(default_factory=list)
     """(seq, id, kind, body). Not decoded yet."""
     sightings: list[tuple[bytes, EntryPosition]] = field(default_factory=list)
@@ -80,6 +81,11 @@ def classify_entries(log: LedgerLog, entries: Iterable[tuple[int, bytes, int, by
                 decision = DEFINITIONS[kind].read_valid(body, log.genesis, root)
                 claim = decision_claim(decision, entry_id[:HASH_PREFIX_BYTES], log.number, seq)
                 contents.claims.append((decision.card, claim))
+        elif kind in TOP_UP_CLAIM_KINDS:
+            with suppress(InvalidEntry):
+                DEFINITIONS[kind].read_valid(body, log.genesis, root)
+                origin = entry_id[:HASH_PREFIX_BYTES], log.number, seq
+                contents.top_up_claims.append(top_up_claim(kind, body, log.certificate.serial, origin))
         elif kind in PAYOUT_KINDS:
             if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
                 contents.payouts.append((seq, entry_id, kind, body))

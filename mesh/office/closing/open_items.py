@@ -25,7 +25,6 @@ from mesh.office.closing.clocks import clock_row_id
 from mesh.office.closing.held_balances import reservation_id
 from mesh.office.closing.outcome import Scope
 from mesh.office.closing.untrusted_sales import withheld_sales
-from mesh.office.payouts.made_good import find_made_good
 from mesh.office.payouts.planning import event_config
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.gap_nights import has_changed_hands
@@ -73,7 +72,6 @@ class Risk(StrEnum):
     CANCELLED_TAPS = "cancelled_taps"
     RESERVATIONS = "reservations"
     REFUNDS = "refunds"
-    MADE_GOOD = "made_good"
     LEFT_BEHIND = "left_behind"
 
 
@@ -97,7 +95,6 @@ RISK_LABELS: Final = {
     Risk.CANCELLED_TAPS: "Recovered taps that include a cancelled one, if the guest was charged for it",
     Risk.RESERVATIONS: "Lost devices' reservations, if they were wrongly released or counted as paid out",
     Risk.REFUNDS: "Refunded purchases, if a lost till also voided them",
-    Risk.MADE_GOOD: "Credited twice, if a credit without receipt made up for the same loss",
     Risk.LEFT_BEHIND: "Not carried over from wristbands that a revoked or untrusted till replaced",
 }
 
@@ -211,7 +208,7 @@ def _held_balance_risks(holdings: Holdings) -> Iterator[OpenItem]:
 
 def guest_items(holdings: Holdings, only: Scope = None) -> list[OpenItem]:
     """Return the items that a wristband's page shows too."""
-    return [*_made_good_items(holdings, only), *_left_behind_items(holdings, only)]
+    return list(_left_behind_items(holdings, only))
 
 
 def _left_behind_items(holdings: Holdings, only: Scope) -> Iterator[OpenItem]:
@@ -240,18 +237,6 @@ def _describe_left_behind(left: LeftBehind, money: Callable[[int], str]) -> str:
         _("It has expired, so first restore it.") if left.expired_minor else "",
         remedy.format(old=facts["old"], new=facts["new"]),
     )
-
-
-def _made_good_items(holdings: Holdings, only: Scope) -> Iterator[OpenItem]:
-    money = event_config(holdings.views).currency.format
-    message = _(
-        "A till has since credited {given} without a receipt. If that was for the same loss, the guest gets {amount} "
-        "twice."
-    )
-    for found in find_made_good(holdings, only):
-        text = message.format(given=money(found.given_minor), amount=money(found.amount_minor))
-        item = _decided(Risk.MADE_GOOD, found.card, found.amount_minor, found.row_id)
-        yield replace(item, text=text, is_explained=True)
 
 
 def _possibly_voided_refunds(holdings: Holdings, posted: Iterable[ManagerAdjustment]) -> Iterator[OpenItem]:

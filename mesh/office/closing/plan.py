@@ -118,8 +118,6 @@ class GuestPreview:
     """The wristband that was asked about, or its newest replacement."""
     payable_minor: int
     """What is payable on that one once the rows are signed, if nothing else holds it back."""
-    is_gain: bool
-    """True if the rows give the guest money, which a till should then not give as well."""
 
 
 def settle_doubts(venue: Path, answers: Answers, review: Callable[[ClosingPlan], None]) -> ClosingPlan:
@@ -192,7 +190,6 @@ def preview_guest(holdings: Holdings, card: bytes) -> GuestPreview | None:
         return None
     scope = {holder for member in with_predecessors(cards, card) for holder in holders_of(cards, member)}
     current = holders_of(cards, card)[-1]
-    before_minor = _payable_minor(holdings, current)
     planner = _Planner(holdings, _STANDARD, sorted(scope))
     try:
         planner.draft(is_complete=True)
@@ -200,9 +197,7 @@ def preview_guest(holdings: Holdings, card: bytes) -> GuestPreview | None:
         after_minor = _payable_minor(holdings, current)
     finally:
         planner.undo()
-    # Posting a missing top-up changes no payable amount, because that allows for it already.
-    is_gain = after_minor > before_minor or any(row.guest_minor > 0 for row in rows)
-    return GuestPreview(rows, signed_items, current, after_minor, is_gain)
+    return GuestPreview(rows, signed_items, current, after_minor)
 
 
 def _payable_minor(holdings: Holdings, card: bytes) -> int:

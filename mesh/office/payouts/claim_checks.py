@@ -5,7 +5,7 @@ arrive after the theft, and tend to name few accounts. Neither proves anything: 
 claims arrive after the event. So these checks hold nothing back, and change no amount.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -16,11 +16,9 @@ from mesh.core.kinds import Kind
 from mesh.core.revocation import parse_revocation
 from mesh.errors import PeerError
 from mesh.office.payouts.claim import Claim, without_corrected
-from mesh.office.payouts.made_good import find_made_good
 from mesh.office.payouts.selection import Decision, StoredClaim, destination
 from mesh.payments.views.membership.returns import may_have_mac_key
 from mesh.payments.views.night.holdings import Holdings, entry_reader
-from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.replacements import current_replacements
 from mesh.payments.views.wristbands.view import WristbandsView
 
@@ -54,8 +52,6 @@ class ClaimChecks:
     """The one that has been missing longest comes first."""
     after_loss: Sequence[Transfer] = ()
     """Those whose claim was made or imported since then. The largest comes first."""
-    credited_twice: Sequence[Transfer] = ()
-    """What each transfer may include twice, because a till made up for a loss that the closing has credited too."""
 
 
 def check_claims(holdings: Holdings, claims: Iterable[StoredClaim], payments: Iterable[Transfer]) -> ClaimChecks:
@@ -69,19 +65,7 @@ def check_claims(holdings: Holdings, claims: Iterable[StoredClaim], payments: It
         since_ms = missing[0].since_ms or 0
         after_loss = [transfer for transfer in transfers if transfer.claim.time_ms >= since_ms]
         after_loss.sort(key=lambda transfer: -transfer.amount_minor)
-    twice = _credited_twice(holdings, transfers)
-    return ClaimChecks(_shared_accounts(holdings.views.cards, claims, transfers), missing, after_loss, twice)
-
-
-def _credited_twice(holdings: Holdings, transfers: Iterable[Transfer]) -> list[Transfer]:
-    twice_minor = Counter[bytes]()
-    for found in find_made_good(holdings):
-        twice_minor[holders_of(holdings.views.cards, found.card)[-1]] += found.amount_minor
-    return [
-        Transfer(claim, min(amount_minor, twice_minor[claim.wristband]))
-        for claim, amount_minor in transfers
-        if claim.wristband in twice_minor
-    ]
+    return ClaimChecks(_shared_accounts(holdings.views.cards, claims, transfers), missing, after_loss)
 
 
 def sum_transfers(transfers: Iterable[Transfer]) -> int:

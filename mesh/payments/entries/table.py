@@ -22,6 +22,7 @@ from mesh.payments.entries.card_refund import CARD_REFUND
 from mesh.payments.entries.case_decision import CASE_DECISION, CASE_RULING
 from mesh.payments.entries.catalogue import CATALOGUE
 from mesh.payments.entries.clocks import CLOCKS
+from mesh.payments.entries.completed_top_up import COMPLETED_TOP_UP
 from mesh.payments.entries.confirmation import CONFIRMATION
 from mesh.payments.entries.courier_pickup import CARRIED
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_head
@@ -73,6 +74,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     ALLOWANCE_NOTICE,
     TAKINGS,
     KEPT_TOP_UP,
+    COMPLETED_TOP_UP,
     *(SUPERVISORS, GIVEAWAY, FIRST_NIGHT),
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT, MANAGER_ADJUSTMENT, MANAGER_REFUND),

@@ -123,7 +123,7 @@ class DeviceViews:
         self.vouchers = VouchersView(self.trust, tables)
         self.tickets = TicketsView(self.cards, tables)
         self.card_refunds = CardRefundsView(self.trust, tables)
-        self.kept_top_ups = KeptTopUpsView(self.trust, tables)
+        self.kept_top_ups = KeptTopUpsView(self.cards, tables)
         self.reissue_overrides = ReissueOverridesView(tables)
         self.giveaways = GiveawaysView(self.trust, tables)
         self.deposits = DepositsView(root, tables)
@@ -280,6 +280,11 @@ def _fold_manager_claim(kind: Kind, views: DeviceViews, entry: _ControlEntry) ->
     views.cards.fold_decision(*entry.with_roles, kind, time_ms=entry.time_ms)
 
 
+def _fold_completion(views: DeviceViews, entry: _ControlEntry) -> None:
+    if Role.TILL in entry.author.roles:
+        views.cards.fold_top_up_claim(Kind.COMPLETED_TOP_UP, entry.log_id, entry.seq, entry.id, entry.body)
+
+
 def _fold_payout(kind: Kind, views: DeviceViews, entry: _ControlEntry) -> None:
     views.cards.fold_payout(*entry.with_roles, kind=kind, time_ms=entry.time_ms)
 
@@ -327,6 +332,7 @@ _TABLE_FOLDS: Final[_Folds] = {
     Kind.FISCAL_MARK: lambda views, entry: views.fiscal_marks.fold(entry.body),
     **{kind: partial(_fold_manager_claim, kind) for kind in MANAGER_CLAIM_KINDS},
     **{kind: partial(_fold_payout, kind) for kind in PAYOUT_KINDS},
+    Kind.COMPLETED_TOP_UP: _fold_completion,
     Kind.SIGHTING: lambda views, entry: views.cards.fold_sighting(*entry.with_roles),
     Kind.TICKET_LIST: lambda views, entry: views.tickets.fold_list(*entry.with_roles),
     Kind.DOUBLE_SPEND: lambda views, entry: views.proofs.fold(entry.body),

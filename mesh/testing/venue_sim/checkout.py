@@ -29,7 +29,7 @@ from reader.tap import checkout as product
 from reader.tap import events
 from reader.tap.commands import NewOrder
 from reader.tap.machine import ORDER_TIMEOUT_S, TapState
-from reader.tap.phases import Armed
+from reader.tap.phases import Armed, Unfinished
 from reader.tap.ports import JournalTransaction, ReaderIdentity
 from reader.tap.venue_views import VenueViews
 from reader.wristbands.presented import PresentedWristband
@@ -191,13 +191,23 @@ class SimCheckout:
             if not self._busy:
                 self._drain()
 
+    def _next_event(self) -> events.Event:
+        """Before another order, staff cancel a torn top-up and say that they kept the money, as the till demands."""
+        machine = self._checkout.machine
+        if isinstance(self._inbox[0], events.Arm | events.VoidLast) and machine.partial is None:
+            if machine.open_question is not None:
+                return events.Served()
+            if machine.unanswered_top_up is not None and isinstance(machine.phase, Unfinished | Armed):
+                return events.Cancel()
+        return self._inbox.popleft()
+
     def _drain(self) -> None:
         """Run pending effects, then queued events, until none is left or an effect has to wait for I/O."""
         self._busy = True
         while self._checkout.pending or self._inbox or self._card_responses:
             if not self._checkout.pending:
                 if self._inbox:
-                    self._checkout.handle(self._inbox.popleft())
+                    self._checkout.handle(self._next_event())
                 else:
                     self._checkout.on_terminal_result(*self._card_responses.popleft())
                 continue

@@ -42,6 +42,7 @@ from reader.card import BLANK_HASH
 from reader.tap.events import Amber, Green, OrderSettled, Screen, TapNotice
 from reader.tap.ports import TapVenue
 from reader.wristbands.authorisation import PresentedWristband
+from reader.wristbands.interrupted_credits import InterruptedCredits
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from reader.wristbands.statement import MiniStatement
 from reader.wristbands.terms import VenueTerms
@@ -185,8 +186,8 @@ class MonitoredVenue:
     def ticket_credit(self, ticket: bytes) -> TicketCredit:
         return self._inner.ticket_credit(ticket)
 
-    def credit_warning(self, card: bytes) -> str:
-        return self._inner.credit_warning(card)
+    def interrupted_credits(self, card: bytes) -> InterruptedCredits:
+        return self._inner.interrupted_credits(card)
 
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
         return self._inner.card_refunds_due(serial)

@@ -43,6 +43,7 @@ from reader.tap.machine import TapContext, TapState
 from reader.tap.ports import ReaderIdentity
 from reader.wristbands.account_usage import shortfall_after, usable_after
 from reader.wristbands.authorisation import PresentedWristband
+from reader.wristbands.interrupted_credits import InterruptedCredits
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from reader.wristbands.statement import MiniStatement, mini_statement
 from reader.wristbands.terms import VenueTerms
@@ -188,6 +189,7 @@ class Counter:
         self.view = view or world.view
         self.stored: dict[bytes, OpenIntent] = {}
         self.half: SavedOrder | None = None
+        self.interrupted = InterruptedCredits()
         self.now_us = 1000
         """The clock that the tap machine is shown; tests move it."""
         self.cannot_save = ""
@@ -409,8 +411,8 @@ class _FakeVenue:
     def ticket_credit(self, ticket):
         return TicketCredit(ticket, 700, 700)
 
-    def credit_warning(self, card):
-        return ""
+    def interrupted_credits(self, card):
+        return self._bar.interrupted
 
     def till_totals(self) -> Mapping[int, TillTotals]:
         return self._bar.signed

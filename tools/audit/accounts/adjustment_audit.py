@@ -7,12 +7,15 @@ from hashlib import sha256
 from typing import Any, NamedTuple
 
 from history_audit import Decision, History, Reimbursement, name, seq
-from signed_logs import Entry, Log, Tap, parse, require
+from signed_logs import ISSUE, TOP_UP, Entry, Log, Tap, matches, parse, require
 
 MANAGER_ADJUSTMENT = 54
 MANAGER_REFUND = 77
+KEPT_TOP_UP = 79
+COMPLETED_TOP_UP = 83
 MISSING_TAPS, UNTRUSTED_TAP, PAID_BY_HAND, EXPIRY, CORRECTION, OWN_PURCHASES, DUPLICATE_CREDIT, REFUND = range(8)
 SIGNED, COUNTER = range(1 - 2**31, 2**31), range(2**32)
+CARD_OR_CASH = range(1, 3)
 BODIES = [
     (range(7), 16, range(1, 2**32), {0, 8}, (SIGNED,) * 4, {bytes, type(None)}, str, range(1, 1001), gap, str)
     for gap in ((), (COUNTER, COUNTER, [16]))
@@ -62,6 +65,32 @@ def parse_adjustment(entry: Entry, log: Log) -> Adjustment:
     serial = None if serial is None else int.from_bytes(serial)
     return Adjustment(
         reason, subject, number, wristband, balance, sales, top_ups, due, serial, trader, night, gap, *rest
+    )
+
+
+def parse_leading(body: bytes, schema: tuple[Any, ...]) -> Any:
+    """Return the fields of a body that may have further ones."""
+    fields = parse(body, list)[: len(schema)]
+    require(matches(fields, schema))
+    return fields
+
+
+def parse_kept(entry: Entry, log: Log) -> tuple[bytes, bytes, int, int]:
+    """Return the tap id, the wristband, the amount and the till's serial."""
+    require("till" in log.device.roles)
+    tap = (16, range(ISSUE, TOP_UP + 1), range(1, 2**31), 8)
+    (tap_id, _, amount, wristband), *_ = parse_leading(entry.body, (tap, CARD_OR_CASH, SIGNED, COUNTER))
+    return tap_id, wristband, amount, log.device.serial
+
+
+def parse_completion(entry: Entry, log: Log) -> Adjustment:
+    require("till" in log.device.roles)
+    schema = (16, 8, range(1, 2**31), slice(1, 20), range(1, 1001), str)
+    tap_id, wristband, amount, serial, night, bar = parse_leading(entry.body, schema)
+    require(serial[0] != 0 and bar.isprintable())
+    require(bar == unicodedata.normalize("NFC", bar.strip()) and len(bar.encode()) <= 64)
+    return Adjustment(
+        MISSING_TAPS, tap_id, 0, wristband, amount, 0, amount, 0, int.from_bytes(serial), bar, night, [0, 0, []]
     )
 
 

@@ -66,7 +66,7 @@ from ticket_audit import TICKET_ACK, TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT
 CATALOGUE, TAP, ABORT, REIMBURSEMENT = 9, 16, 17, 21
 SALE_ENTRY, TILL, SUPPLEMENT, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT = 23, 24, 26, 30, 38, 39
 ADJUSTMENT = 35
-LATEST_RULES = 7
+LATEST_RULES = 8
 VENUE_ACCOUNT = (*["top_up_cash"] * 2, *["venue_sales"] * 3, "top_up_cash", "moved", "venue_sales")
 
 # Schemas of entry bodies, in the notation of `signed_logs.py`.
@@ -275,6 +275,8 @@ def read_claims(logs: dict[bytes, Log], trusted: set[bytes], aborts: Aborts, rul
             if not aborts.is_aborted(entry, log, entry.id[:16])
         ]
 
+    kept = read(adjustment_audit.parse_kept, MONEY, {adjustment_audit.KEPT_TOP_UP: 8})
+    completions = read(adjustment_audit.parse_completion, CONTROL, {adjustment_audit.COMPLETED_TOP_UP: 8})
     return Claims(
         read(parse_reimbursement, MONEY, {REIMBURSEMENT: 1}),
         history_audit.effective_decisions(read(parse_decision, CONTROL, {CASE_DECISION: 3, CASE_RULING: 4})),
@@ -283,7 +285,8 @@ def read_claims(logs: dict[bytes, Log], trusted: set[bytes], aborts: Aborts, rul
             adjustment_audit.parse_adjustment,
             CONTROL,
             {adjustment_audit.MANAGER_ADJUSTMENT: 5, adjustment_audit.MANAGER_REFUND: 7},
-        ),
+        )
+        + [one for one in completions if (one.subject, one.wristband, one.balance, one.serial) in kept],
     )
 
 

@@ -40,8 +40,10 @@ from mesh.payments.views.wristbands.claims import (
     decision_claim,
     decode_manager_claim,
     has_adjustment,
+    may_open_case,
     signed_adjustments,
     signed_top_up_credits,
+    top_up_claim,
 )
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.history import TapRecords
@@ -163,6 +165,12 @@ class WristbandsView:
             self._ingest.add_expiry(decision.card, Expiry(claim, -decision.wristband_minor, time_ms))
         else:
             self._ingest.add_claim(decision.card, claim)
+
+    def fold_top_up_claim(self, kind: int, log_id: bytes, seq: int, entry_id: bytes, body: bytes) -> None:
+        """Add one of `TOP_UP_CLAIM_KINDS` of a till's opened log. Ignore it if malformed."""
+        position = entry_id[:HASH_PREFIX_BYTES], self._logs.numbers[log_id], seq
+        with suppress(PeerError):
+            self._ingest.add_claim(*top_up_claim(kind, body, self.trust.author(log_id) or 0, position))
 
     def forget_unsigned(self, card: bytes) -> None:
         """Drop the decisions and expiries that a preview has folded at seq 0, where no log has one."""
@@ -459,7 +467,7 @@ class WristbandsView:
     def case_candidates(self) -> list[bytes]:
         """Like :meth:`conflict_candidates`, with every replaced wristband, but not those that were merely adjusted."""
         claimed = self._state.claims.items()
-        decided = (card for card, claims in claimed if any(claim.kind != Kind.MANAGER_ADJUSTMENT for claim in claims))
+        decided = (card for card, claims in claimed if any(map(may_open_case, claims)))
         return sorted({*self._state.candidates, *decided})
 
     def standing(self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes) -> WristbandStanding:

@@ -10,6 +10,7 @@ from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import NONCE_BYTES, LineKind
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.views.wristbands.adjustments import credited_top_ups
 from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 from reader.card import BLANK_SLOT
 from reader.orders.intent import Intent
@@ -23,6 +24,7 @@ from tests.simulators.people.station import Chip, Station, Tear
 from tests.simulators.people.truth import Deal, Flow, Guest, Truth, Wristband, euros
 from tests.simulators.people.venue import Venue
 
+_READ_AGAIN: Final = {TapNotice.BALANCE_SYNCED, TapNotice.TOP_UP_COMPLETED}
 _POSTED: Final = {TapNotice.COUNTS_AS_PAID, TapNotice.CREDIT_POSTED, TapNotice.BALANCE_SYNCED}
 _DEBITS: Final = {Operation.SALE, Operation.PAYOUT}
 _GOODS: Final = {Operation.SALE, Operation.VOID, Operation.REFUND}
@@ -50,11 +52,9 @@ class Counters:
         self.deals: dict[bytes, Deal] = {}
         self.people: dict[Deal, Person] = {}
         self.credited = set[Deal]()
-        """The unfinished top-ups that a manager has accepted. Their tills forget them, and return no cash."""
+        """The unfinished top-ups that were accepted or completed. Their tills forget them, and return no cash."""
         self.kept = set[Deal]()
         """The torn top-ups for which staff have answered that they kept the money."""
-        self.made_good: dict[Deal, list[Deal]] = {}
-        """The credits without receipt with which tills have made up for each of those."""
         self.rung_up_at_float: dict[str, int] = {}
         """By till, the cash that staff had said they took when they entered its latest float."""
         self._open: dict[bytes, Station] = {}
@@ -90,6 +90,7 @@ class Counters:
         """Enter an order, or without one, void the last sale."""
         if self.has_torn_tap(station, chip):
             self.look(station, person, chip)
+        self.answer_open_question(station)
         nonce = self.nonce()
         station.enter(events.VoidLast(nonce) if order is None else events.Arm(order.to_basket(nonce, 0)))
 
@@ -130,7 +131,15 @@ class Counters:
         return screen
 
     def enter(self, station: Station, event: events.Event) -> list[Screen]:
+        if isinstance(event, events.Arm):
+            self.answer_open_question(station)
         return self._observe(station, station.enter(event))
+
+    def answer_open_question(self, station: Station) -> None:
+        """The till insists on it before the next order, and the guest did pay."""
+        while (top_up := station.checkout.machine.open_question) is not None and top_up.credit is None:
+            self.enter(station, events.Served())
+            self.kept.add(self.deals[top_up.tap_id])
 
     def finish(self, station: Station, person: Person, chip: Chip, told: str) -> None:
         """Clear the screen. The reader then has time to note what it has read."""
@@ -162,7 +171,7 @@ class Counters:
         if is_notice(screens[-1], TapNotice.CHECK_NEEDED):
             if not self._await_check(station, mishap, [] if notes is None else notes):
                 return screens[-1]
-        elif not any(is_notice(screen, TapNotice.BALANCE_SYNCED) for screen in screens):
+        elif not any(isinstance(screen, Amber) and screen.notice in _READ_AGAIN for screen in screens):
             return next((screen for screen in screens if isinstance(screen, Green)), screens[-1])
         return self.tap(station, person, chip, mishap, notes)
 
@@ -226,10 +235,17 @@ class Counters:
         posted |= {one.tap_id for one in screens if isinstance(one, Amber) and one.notice in _POSTED}
         if machine.partial is not None:
             posted |= {machine.partial.order.nonce, *(one.reference for one in machine.partial.order.payments)}
+        for deal in self.kept:
+            completed = credited_top_ups(station.views.cards.account(self.cards[deal.wristband]))
+            self.credited.update(self.deals[tap_id] for tap_id in completed if self.deals.get(tap_id) is deal)
         unfinished = {intent.tap_id for intent in machine.torn_intents}
         for tap_id in [one for one, place in self._open.items() if place is station and one not in unfinished]:
             del self._open[tap_id]
-            if (deal := self.deals[tap_id]) not in self.credited or tap_id in posted:
+            deal = self.deals[tap_id]
+            is_forgotten = deal in self.credited or (
+                deal in self.kept and not station.views.cards.is_tap_aborted(tap_id)
+            )
+            if tap_id in posted or not is_forgotten:
                 deal.moment = self._truth.knowledge.add(station.name)
                 if tap_id not in posted:
                     deal.cents, deal.cash, deal.deposit, deal.is_cancelled = 0, 0, 0, True

@@ -23,7 +23,6 @@ class Excuse(Enum):
     # What the logs cannot show
     UNPROVEN_TAP = auto()
     HIDDEN_VOID = auto()
-    ENTERED_AGAIN = auto()
     FORGED_SALE = auto()
     CASHLESS_CREDIT = auto()
     LOST_REPLACEMENT = auto()

@@ -9,6 +9,7 @@ from dataclasses import replace
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.payments.entries.end import UnfinishedTap, end_bodies
 from reader.tap.commands import NewOrder
+from reader.tap.events import NotServed
 from tests.simulators.people.money.excuses import Excuse, Margin
 from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.guests import chip_for_credit
@@ -19,7 +20,7 @@ from tests.simulators.people.truth import Flow, Guest, Wristband, euros, total
 
 @action
 def pay_once(festival: Festival, step: Step) -> None:
-    """Pull the wristband away from a top-up, keep the cash, and have it entered again at the next till."""
+    """Pull the wristband away from a top-up, keep the cash, and pay at the next till. Staff say so."""
     person = festival.person(step)
     counters = festival.counters
     chip = chip_for_credit(festival, person)
@@ -27,15 +28,8 @@ def pay_once(festival: Festival, step: Step) -> None:
     till = festival.till(step)
     if counters.has_torn_tap(till, chip):
         return
-    before = len(person.guest.deals)
-    counters.order(till, person, chip, order, Mishap(pick(("bc", "dc"), step.choice)))
-    torn = [deal for deal in person.guest.deals[before:] if deal.moment is None]
-    before = len(person.guest.deals)
+    counters.order(till, person, chip, order, Mishap(pick(("bc", "dc"), step.choice)), answer=NotServed())
     counters.order(festival.till(replace(step, device=step.device + 1)), person, chip, order)
-    if person.guest.deals[before:]:
-        for deal in torn:
-            deal.cents = 0
-            festival.story.append("  The guest has paid only once")
 
 
 @action

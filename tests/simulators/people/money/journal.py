@@ -8,7 +8,7 @@ from gateway.settlement.journal.text import FINISHED, journal_verdict
 from mesh.office.closing.open_items import Risk
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.statement import Contents
-from tests.simulators.people.money import crew, left_behind, made_good
+from tests.simulators.people.money import crew, left_behind
 from tests.simulators.people.money.excuses import Doubted, Margin
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import Tolerance, named_risk
@@ -58,7 +58,6 @@ def check_journal(
     # The closing imports no list after it has refunded the unused credit.
     expect([Account.SHOP], sum(guest.credit for guest in truth.guests), tolerance.unproven(deals))
 
-    made_good.check_named(festival, journal)
     left_behind.check_named(festival, journal)
     for _, band in festival.wristbands():
         is_named = named_risk(festival, journal, band, Risk.HIDDEN_CLONES) > 0

@@ -234,9 +234,6 @@ class NamedTolerance(Tolerance):
             **super().unproven([*self._lost, *self.charged_after_cancelling]),
             **dict.fromkeys(self._refunds_in_doubt(), Excuse.HIDDEN_VOID),
         }
-        rejected = self._seem_entered_again()
-        if total(rejected) <= journal.risks[Risk.REJECTED]:
-            self._unproven |= dict.fromkeys(rejected, Excuse.ENTERED_AGAIN)
         torn = (deal for deal in festival.counters.credited if deal.flow is Flow.GOODS and not deal.deposit)
         self._guessed = {deal for deal in torn if deal.trader}
         """Traders' torn refunds, which the organiser bears if they look like returned cups."""
@@ -381,16 +378,6 @@ class NamedTolerance(Tolerance):
         is_hidden_credit = deal.amount > 0 and any(tap.follows(deal) or deal.follows(tap) for tap in self._lost)
         has_revoked_writer = any(tap.place in self._truth.cutoffs for tap in gap)
         return has_revoked_writer or is_hidden_credit
-
-    def _seem_entered_again(self) -> set[Deal]:
-        """Return the paid and rejected torn credits that equal a manager's gift, or if unanswered, any other credit."""
-        rejected = set()
-        for guest in self._truth.guests:
-            amounts = [deal.amount for deal in guest.deals]
-            torn = {deal for deal in guest.deals if deal.moment is None and deal.cents > 0}
-            rejected |= {deal for deal in torn if deal.amount in guest.gifts}
-            rejected |= {deal for deal in torn - self._festival.counters.kept if amounts.count(deal.amount) > 1}
-        return rejected - self._festival.counters.credited - self._lost
 
     def _hidden_in_credits(self, deals: Iterable[Deal]) -> Doubted:
         """A lost till's void looks like a top-up. A record with only a MAC also nets credits and debits."""

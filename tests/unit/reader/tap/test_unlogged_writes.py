@@ -250,7 +250,7 @@ def test_credited_top_up_counts_once_when_the_guest_returns(site, is_written, st
     assert till.pay_out(chip) == 6500
 
 
-def test_top_up_that_an_offline_till_repeats_replaces_the_credit(site, chip):
+def test_credited_top_up_that_an_offline_till_completes_counts_once(site, chip):
     till, bar = site.readers
     tear(till, chip.clone(), Operation.TOP_UP, 5000)
     till.cancel(), till.served()
@@ -258,10 +258,10 @@ def test_top_up_that_an_offline_till_repeats_replaces_the_credit(site, chip):
     pull, till.replica.pull = till.replica.pull, lambda other: None
     accept_unfinished(site, till)
     assert_owed(site, chip, 6500)
-    assert reds(till.hold(chip))[0].refusal.reason is DeclineReason.NOT_WRITTEN
+    assert notices(till.hold(chip)) == [TapNotice.TOP_UP_COMPLETED] and not till.machine.open_intents
     till.replica.pull = pull
-    assert till.perform(chip, Operation.TOP_UP, 5000)
     assert_owed(site, chip, 6500)
+    assert till.pay_out(chip) == 6500
 
 
 def test_credited_top_up_counts_once_when_a_bar_reads_it_and_the_till_is_off(site, chip):
