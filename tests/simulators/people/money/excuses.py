@@ -24,7 +24,6 @@ class Excuse(Enum):
     UNPROVEN_TAP = auto()
     HIDDEN_VOID = auto()
     CANCELLED_SALE = auto()
-    ENTERED_AGAIN = auto()
     FORGED_SALE = auto()
     CASHLESS_CREDIT = auto()
     LOST_REPLACEMENT = auto()
