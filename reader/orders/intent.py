@@ -80,8 +80,8 @@ class Basket:
     """True for a top-up that accepts no tap until staff have chosen cash or card."""
     served: frozenset[bytes] | None = None
     """For a queue of crew allowances, the wristbands that have had theirs."""
-    may_ask: bool = False
-    """True if a person entered the order, who can be told to enter it again."""
+    resumes_top_up: bool = False
+    """True if staff have entered the top-up that this till left unfinished on the presented wristband."""
 
     @property
     def corrected_minor(self) -> int:

@@ -8,7 +8,6 @@ from typing import Final
 
 import trio
 
-from mesh.commands.output import has_terminal
 from mesh.core.kinds import Operation, Role
 from mesh.errors import LocalError
 from mesh.limits import SCREENS_REMEMBERED_MAX
@@ -182,8 +181,6 @@ class StaffInput:
     def _complete_order(self, order: NewOrder, line: str, origin: Origin) -> NewOrder:
         cashier = self._register.cashiers.at(origin.screen)
         order = replace(order, order_id=origin.order_id, amends=origin.amends, cashier=cashier)
-        if order.operation in {Operation.TOP_UP, Operation.ISSUE}:
-            order = replace(order, may_ask=origin.screen != CONSOLE or has_terminal())  # A program taps only once.
         if order.products is not None:
             others = [item for item in self._last_orders.items() if item[0] != origin.screen]
             self._last_orders = dict([*others, (origin.screen, at_current_prices(line))][-SCREENS_REMEMBERED_MAX:])

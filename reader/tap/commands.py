@@ -52,7 +52,6 @@ class NewOrder:
     is_queue: bool = False
     """True for a crew allowance that each presented wristband gets, until staff cancel."""
     is_owner_confirmed: bool = False
-    may_ask: bool = False
 
     def to_basket(self, nonce: bytes, begun_ms: int) -> Basket:
         """`nonce` is 16 fresh random bytes, and `begun_ms` is Unix time."""
@@ -74,7 +73,6 @@ class NewOrder:
             is_overridden=self.is_overridden,
             credit=self.credit,
             asks_method=self.asks_method,
-            may_ask=self.may_ask,
             served=frozenset() if self.is_queue else None,
         )
 

@@ -11,7 +11,7 @@ from mesh.core.kinds import Operation
 from mesh.messages import _
 from mesh.payments.entries.completed_top_up import CompletedTopUp
 from reader.orders.intent import Basket
-from reader.orders.operations import CREDIT, TOP_UPS
+from reader.orders.operations import CREDIT
 from reader.tap.phases import Armed, Idle
 from reader.tap.state import TapContext, TapState
 from reader.tap.torn_credits import resolve_with_logs
@@ -33,7 +33,7 @@ def find_completions(state: TapState, presented: PresentedWristband, context: Ta
     own = (resolve_with_logs(torn, presented, context) for torn in state.torn_intents if torn.card == presented.card)
     if not isinstance(phase, Idle | Armed) or any(verdict is not TornTapVerdict.UNCLEAR for verdict in own):
         return []
-    if isinstance(phase, Armed) and _may_repeat(phase.basket, presented, context):
+    if isinstance(phase, Armed) and _may_repeat(phase.basket):
         return context.interrupted_credits(presented.card).due
     if isinstance(phase, Idle) or phase.basket.operation is Operation.PAYOUT:
         return context.interrupted_credits(presented.card).certain
@@ -42,7 +42,7 @@ def find_completions(state: TapState, presented: PresentedWristband, context: Ta
 
 def instead_of(basket: Basket, presented: PresentedWristband, context: TapContext) -> Basket | TapRefusal | None:
     """Return the balance sync or the refusal that replaces an order which may repeat an interrupted credit."""
-    if not _may_repeat(basket, presented, context) or context.terms is None:
+    if not _may_repeat(basket) or context.terms is None:
         return None
     known, record = context.interrupted_credits(presented.card), presented.record
     if basket.info is CREDIT and (open_minor := _open_minor(known)):
@@ -59,14 +59,9 @@ def instead_of(basket: Basket, presented: PresentedWristband, context: TapContex
     return None
 
 
-def _may_repeat(basket: Basket, presented: PresentedWristband, context: TapContext) -> bool:
-    """A top-up states that it was paid. So only a person's is doubted, in cash, and for the interrupted amount."""
-    if basket.info is CREDIT:
-        return True
-    is_plain_top_up = basket.operation in TOP_UPS and basket.credit is None and basket.corrects is None
-    if not is_plain_top_up or not basket.may_ask or basket.is_paid_by_card:
-        return False
-    return basket.amount_minor in context.interrupted_credits(presented.card).amounts.values()
+def _may_repeat(basket: Basket) -> bool:
+    """Any other top-up states that it was paid, whatever its amount. If it was not, the drawer shows that."""
+    return basket.info is CREDIT or basket.resumes_top_up
 
 
 def _open_minor(known: InterruptedCredits) -> int:

@@ -173,8 +173,8 @@ def drop_credited_top_up(state: TapState, presented: PresentedWristband, context
     can_sync = intent.operation in TOP_UPS and intent.credit is None and presented.record is not None
     is_repeated = isinstance(phase, Armed) and phase.basket.is_same_order(intent)
     if can_sync and intent.tap_id in context.interrupted_credits(intent.card).amounts:
-        if isinstance(phase, Armed):  # Staff may be entering it again, and this till tells even a program so.
-            phase = replace(phase, basket=replace(phase.basket, may_ask=True))
+        if isinstance(phase, Armed) and _is_entered_again(phase.basket, intent):
+            phase = replace(phase, basket=replace(phase.basket, resumes_top_up=True))
     elif is_repeated or intent.tap_id not in presented.settlement.credited_top_ups:
         return state, ()
     rest = tuple(opened for opened in state.open_intents if opened.intent != intent)
@@ -182,6 +182,12 @@ def drop_credited_top_up(state: TapState, presented: PresentedWristband, context
     if _is_of_saved_order(state, intent):
         return replace(state, phase=Idle(), partial=None), (events.SaveOrder(None), events.DropIntent(intent.tap_id))
     return state, (events.DropIntent(intent.tap_id),)
+
+
+def _is_entered_again(basket: Basket, torn: Intent) -> bool:
+    """A card that the terminal has just charged is a new payment."""
+    is_plain_top_up = basket.operation in TOP_UPS and basket.credit is None and basket.corrects is None
+    return is_plain_top_up and not basket.is_paid_by_card and basket.amount_minor == torn.amount_minor
 
 
 def resolve_with_logs(intent: Intent, presented: PresentedWristband, context: TapContext) -> TornTapVerdict:

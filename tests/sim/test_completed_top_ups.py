@@ -1,5 +1,7 @@
 """A torn top-up counts once, whoever completes it. Till A tears it, and `refund=200` is a credit of 20.00."""
 
+from functools import partial
+
 import pytest
 
 from gateway.settlement.journal.reading import read_journal
@@ -93,12 +95,12 @@ def test_completion_leaves_nothing_to_decide_and_both_drawers_exact():
         assert not any(read_journal(event.office).risks.values())
 
 
-def test_top_up_that_a_person_enters_again_is_completed_and_a_further_one_is_new():
-    top_up = NewOrder(Operation.TOP_UP, 50_00, may_ask=True)
+def test_top_up_that_is_entered_again_at_its_till_is_completed_and_a_further_one_is_new():
     with after(KEPT) as event:
-        first = order_at_desk(event, top_up)
+        order = partial(event.counters.order, event.till(Step("")), event.person(Step("")), newest(event))
+        first = order(NewOrder(Operation.TOP_UP, 50_00))
         assert "interrupted payment" in lines.fields(first)[1]["warning"] and chip_minor(event) == 60_00
-        second = order_at_desk(event, top_up)
+        second = order(NewOrder(Operation.TOP_UP, 50_00))
         assert isinstance(second, Green) and not second.warning and owed_minor(event) == 110_00
 
 

@@ -30,7 +30,7 @@ from mesh.payments.views.wristbands.payouts import EntryPosition
 
 _LEDGER_KINDS: Final = frozenset(
     {Kind.TAP, Kind.ABORT, Kind.BORNE, Kind.REVOCATION, Kind.FORK_PROOF, Kind.CHECK_REQUEST, Kind.SALE, *MANAGER_KINDS}
-)
+) - {Kind.WRISTBAND_BLOCK}
 """The entry kinds that affect postings or the service's responses."""
 
 
@@ -89,9 +89,8 @@ def classify_entries(log: LedgerLog, entries: Iterable[tuple[int, bytes, int, by
         elif kind in PAYOUT_KINDS:
             if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
                 contents.payouts.append((seq, entry_id, kind, body))
-        elif kind == Kind.WRISTBAND_BLOCK:
-            if log.lane is Lane.CONTROL:
-                contents.manager_entries.append((seq, entry_id, kind, body))
+        elif kind == Kind.WRISTBAND_BLOCK and log.lane is Lane.CONTROL:
+            contents.manager_entries.append((seq, entry_id, kind, body))
         elif kind == Kind.APPROVAL_RELEASE:
             with suppress(InvalidEntry):
                 contents.releases.append(APPROVAL_RELEASE.read_valid(body, log.genesis, root))
