@@ -172,7 +172,7 @@ def drop_credited_top_up(state: TapState, presented: PresentedWristband, context
         return state, ()
     can_sync = intent.operation in TOP_UPS and intent.credit is None and presented.record is not None
     is_repeated = isinstance(phase, Armed) and phase.basket.is_same_order(intent)
-    if can_sync and intent.tap_id in context.interrupted_credits(intent.card).amounts:
+    if can_sync and context.interrupted_credits(intent.card).is_credited_or_due(intent.tap_id):
         if isinstance(phase, Armed) and _is_entered_again(phase.basket, intent):
             phase = replace(phase, basket=replace(phase.basket, resumes_top_up=True))
     elif is_repeated or intent.tap_id not in presented.settlement.credited_top_ups:

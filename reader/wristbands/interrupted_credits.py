@@ -1,6 +1,5 @@
 """What a till knows of a guest's interrupted credits, and which of them it may complete (spec/tap.md, "Completion")."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from mesh.payments.entries.completed_top_up import CompletedTopUp
@@ -28,8 +27,8 @@ class InterruptedCredits:
     """The top-ups whose payment was kept, and which no account has yet."""
     repeated: set[bytes] = field(default_factory=set)
     """The tap ids among those that may have been entered again. Only a count, or staff, can tell."""
-    credited: dict[bytes, int] = field(default_factory=dict)
-    """The amounts that the account has, by tap id. The chip may lack them."""
+    credited: set[bytes] = field(default_factory=set)
+    """The tap ids of those that the account has. The chip may lack them."""
     undecided_minor: int = 0
     """What only a manager can credit."""
 
@@ -38,10 +37,8 @@ class InterruptedCredits:
         """The top-ups to complete although nobody has asked for them."""
         return [top_up for top_up in self.due if top_up.tap_id not in self.repeated]
 
-    @property
-    def amounts(self) -> Mapping[bytes, int]:
-        """The amounts that are credited or due, by tap id."""
-        return self.credited | {top_up.tap_id: top_up.amount_minor for top_up in self.due}
+    def is_credited_or_due(self, tap_id: bytes) -> bool:
+        return tap_id in self.credited or any(top_up.tap_id == tap_id for top_up in self.due)
 
 
 def find_interrupted_credits(views: DeviceViews, card: bytes) -> InterruptedCredits:
@@ -52,7 +49,7 @@ def find_interrupted_credits(views: DeviceViews, card: bytes) -> InterruptedCred
         decision = adjustment_for(views.cards, top_up)
         is_accepted = decision is not None and any(decision.amounts)
         if is_accepted or is_posted_after_reissue(views, top_up) or is_corrected_at_till(views, top_up):
-            found.credited[tap_id] = top_up.tap.amount_minor
+            found.credited.add(tap_id)
         elif decision is not None or not is_unposted(views.tickets, top_up):
             continue
         elif top_up.kept is None or not rules_of(views.money_rules()).completes_top_ups:

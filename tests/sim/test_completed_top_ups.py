@@ -71,10 +71,6 @@ def owed_minor(event):
     return event.payable(newest(event).wristband).amount_minor
 
 
-def order_at_desk(event, order):
-    return event.counters.order(event.till(Step("", device=1)), event.person(Step("")), newest(event), order)
-
-
 @pytest.mark.parametrize(("story", "on_chip", "owed"), STORIES.values(), ids=STORIES)
 def test_payment_counts_once(story, on_chip, owed):
     with after(story) as event:
