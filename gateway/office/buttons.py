@@ -44,7 +44,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.CountStock: Button("Count stock", "/lists/count", "/lists/count?bar="),
     remedies.ChangeLimits: Button("Change the limits", "/settings#limits"),
     remedies.AcceptReturns: Button("Open the settings", "/settings#venue"),
-    remedies.ChangePin: Button("Change the PIN", "/settings#reissue"),
+    remedies.ChangePin: Button("Change the PIN", "/wristbands/pin", form="/wristbands/new-pin"),
     remedies.UseNewestRules: Button("Open the settings", "/settings#rules"),
     remedies.RotateKey: Button("Wristband keys", "/settings#keys"),
     remedies.ListCases: Button(_("Open the cases"), "/cases"),

@@ -40,7 +40,12 @@ ENTRIES: Final = (
             Tab("Z reports", "/sales/z-reports"),
         ),
     ),
-    Entry("wristbands", _("Wristbands"), "band", (Tab(_("Search"), "/wristbands"), Tab(_("Cases"), "/cases"))),
+    Entry(
+        "wristbands",
+        _("Wristbands"),
+        "band",
+        (Tab(_("Search"), "/wristbands"), Tab(_("Cases"), "/cases"), Tab(_("Manager's PIN"), "/wristbands/pin")),
+    ),
     Entry(
         "lists",
         _("Prices and lists"),

@@ -28,7 +28,7 @@ SHARED_ROUTES: Final = {
         *("GET /sales/z-reports", "GET /sales/z-report", "GET /lists", "GET /lists/prices.csv"),
         *("GET /devices", "GET /devices/bars", "GET /devices/show", "GET /sync"),
     },
-    # These show wristband numbers, which by default suffice for a reissue.
+    # These show the PIN with which a till replaces a blocked wristband.
     OfficeRole.HELP_DESK: {
         *("GET /", "GET /wristbands", "GET /cases", "GET /cases/show", "GET /backends"),
         *("POST /wristbands/block", "GET /job"),
@@ -41,6 +41,7 @@ SHARED_ROUTES: Final = {
         *("GET /cases/proof", "POST /cases/resolve", "POST /cases/charge", "POST /wristbands/refund"),
         *("POST /backends/retry", "POST /backends/remove"),
         *("POST /wristbands/unblock", "POST /wristbands/release", "POST /confirm", "GET /changes"),
+        "GET /wristbands/pin",
     },
 }
 """Every other route is the organiser's alone. List none that signs with the root key, or that reveals keys, join codes,

@@ -1,6 +1,5 @@
 """The venue's settings as an operator types them: those of a new event, and changes to them."""
 
-import secrets
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -12,6 +11,7 @@ from mesh.core.text import format_list
 from mesh.errors import LocalError
 from mesh.limits import VENUE_NAME_CHARS_MAX
 from mesh.office.location import remember_venue
+from mesh.office.manager_pin import new_stored_pin
 from mesh.office.seller import ONE_COMPANY, require_fiscal_vat_number, seller_changes
 from mesh.office.state import load_office
 from mesh.office.traders.book import TraderBook
@@ -26,11 +26,8 @@ from mesh.office.venue import (
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.cash_rounding import default_increment
 from mesh.payments.formats.currencies import known_currency
-from mesh.payments.formats.rules_history import rules_of
-from mesh.payments.remedies import Refusal, UseNewestRules, advise
 from mesh.payments.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields
 from mesh.payments.views.config.document import VenueConfig
-from mesh.payments.views.config.override_pin import new_override_pin
 from mesh.payments.views.config.seller import SELLER_OPTIONS
 from mesh.payments.views.config.settings import CASH_ROUNDING, FISCAL, PER_TAP_CAP, settings_in
 
@@ -46,7 +43,7 @@ class SettingsChange:
     added_zones: tuple[str, ...] = ()
     removed_zones: tuple[str, ...] = ()
     courier_zones: tuple[tuple[str, int], ...] = ()
-    reissue_code: bool | None = None
+    new_pin: bool = False
     allow_ntag: bool = False
     newest_rules: bool = False
 
@@ -55,8 +52,6 @@ class SettingsChange:
 class ChangedSettings:
     config: VenueConfig
     has_changed: bool
-    pin: str
-    """The manager's new PIN for reissues, or "". It cannot be read again."""
     notes: tuple[str, ...] = ()
     """What the change means for devices."""
 
@@ -103,9 +98,8 @@ async def change_settings(venue: Path, change: SettingsChange) -> ChangedSetting
         await allow_small_chips(venue)
     if change.newest_rules:
         await upgrade_rules(venue)
-    pin = ""
-    if change.reissue_code is not None:
-        pin, fields["override_pin"] = _override_pin(await edit_document(venue, ConfigEdit()), on=change.reissue_code)
+    if change.new_pin:
+        fields["override_pin"] = new_stored_pin(venue)
     edit = ConfigEdit(
         zones_added=tuple(map(plain_name, change.added_zones)),
         zones_removed=tuple(map(plain_name, change.removed_zones)),
@@ -128,7 +122,7 @@ async def change_settings(venue: Path, change: SettingsChange) -> ChangedSetting
         notes.append(_describe_removal(displaced))
     if edit.phone_uplink:
         notes.append("The phone uplink is untested. Once the server has this setting, run 'tapmesh doctor' there.")
-    return ChangedSettings(config, has_changed, pin, tuple(notes))
+    return ChangedSettings(config, has_changed, tuple(notes))
 
 
 def _describe_removal(listed: Sequence[str]) -> str:
@@ -152,15 +146,3 @@ def _changed_fields(typed: Mapping[str, str], config: VenueConfig) -> dict[str, 
     if seller or FISCAL.key in typed:
         require_fiscal_vat_number(config, typed.get(FISCAL.key), seller)
     return seller | fields
-
-
-def _override_pin(config: VenueConfig, *, on: bool) -> tuple[str, bytes | None]:
-    """Return a new manager's PIN or "", and the value for the configuration or None to leave it."""
-    if not on:
-        return "", b"" if config.reissue_needs_code else None
-    if not config.has_access_codes:
-        raise LocalError("this event has no access codes, because an older version created it. Nothing was changed")
-    if not rules_of(config.rules).checks_reissue_codes:
-        upgrade = advise("update them, and ", UseNewestRules().phrase("add --newest-rules"))
-        raise Refusal("older tills would not ask for the code: ", upgrade, ". Nothing was changed")
-    return new_override_pin(secrets.token_bytes)

@@ -27,6 +27,7 @@ from mesh.office.chip_keys import distribute_chip_keys
 from mesh.office.hosted import keeps_ledger
 from mesh.office.join_codes import open_office, read_code_records
 from mesh.office.manager import append_edit, open_manager
+from mesh.office.manager_pin import first_stored_pin, record_missing_pin
 from mesh.office.sign_off import record_retirements
 from mesh.office.state import NoDocument
 from mesh.office.traders.succession import inherit_traders
@@ -97,12 +98,14 @@ async def create_venue(
     fields: ConfigFields,
     *,
     is_test: bool = False,
+    has_pin: bool = True,
     marker: str | None = None,
     complete: Callable[[Path], None] | None = None,
 ) -> VenueRoot:
     """Atomically create a venue directory with an authority, a manager called `manager` and a configuration.
 
     The event id and both wristband keys in `fields` are replaced with random ones. `is_test` marks a test event.
+    Only a stall is created without a manager's PIN.
     `marker` names an empty file that the directory has from the start. `complete` may add more to it, in a thread.
     Returns the root certificate. Raises `LocalError` if the directory exists.
     """
@@ -120,7 +123,7 @@ async def create_venue(
     partial = directory.with_name(f".{directory.name}.{secrets.token_hex(8)}.partial")
     make_new_directory(partial)
     try:
-        root = await _fill_venue(partial, manager, generated, wristband_key, is_test=is_test)
+        root = await _fill_venue(partial, manager, generated, wristband_key, is_test=is_test, has_pin=has_pin)
         if marker is not None:
             write_new_file(partial / marker, b"")
         if complete is not None:
@@ -132,9 +135,17 @@ async def create_venue(
 
 
 async def _fill_venue(
-    directory: Path, manager: str, fields: ConfigFields, wristband_key: bytes | None = None, *, is_test: bool = False
+    directory: Path,
+    manager: str,
+    fields: ConfigFields,
+    wristband_key: bytes | None = None,
+    *,
+    is_test: bool = False,
+    has_pin: bool = False,
 ) -> VenueRoot:
     authority = create_authority(directory / AUTHORITY_DIRECTORY, fields.name, is_test=is_test)
+    if has_pin:
+        fields = replace(fields, override_pin=first_stored_pin(authority))
     request = make_device(directory / MANAGER_DIRECTORY, manager)
     certificate = authority.sign_request(request, frozenset({Role.MANAGER}))
     response = EnrolmentResponse(authority.root, certificate, ())
@@ -212,10 +223,12 @@ async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:
 
 
 async def record_pending_changes(manager: Device, authority: Authority) -> None:
-    """Log the certificates, retirements, zones and keys that the mesh lacks, as after an interrupted command."""
+    """Log the certificates, retirements, zones, PIN and keys that the mesh lacks, as after an interrupted command."""
     await publish_certificates(manager, authority)
     await record_retirements(manager, authority)
     await _record_zones(manager, authority)
+    with suppress(QuotaExhausted, BadEdit):  # Enrolment and revocation must work even then.
+        await record_missing_pin(manager, authority)
     await distribute_missing_keys(manager)
     await distribute_chip_keys(manager, authority)
 

@@ -145,7 +145,7 @@ class AcceptReturns(Remedy):
 
 
 class ChangePin(Remedy):
-    words, action = "venue edit --reissue-code", "change the PIN"
+    words, action = "venue edit --new-pin", "change the PIN"
 
 
 class UseNewestRules(Remedy):

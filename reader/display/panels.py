@@ -13,6 +13,7 @@ from typing import Final
 
 from mesh.core.kinds import Operation, Role
 from mesh.messages import _, adapt, capitalise, sentences, with_full_stop
+from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.replication.backlog import Backlog
@@ -52,6 +53,8 @@ from reader.tap.state import TapState, cancellation_notice, order_notice
 from reader.tap.torn_credits import question_about
 from reader.tap.venue_views import NO_CURRENCY
 from reader.wristbands.authorisation import DeclineReason
+from reader.wristbands.decline_text import override_command
+from reader.wristbands.offline_limits import Doubt
 from reader.wristbands.statement import MiniStatement
 
 GREEN_S: Final = 4.0
@@ -372,6 +375,10 @@ def _red(screen: Red, currency: Currency, abilities: Abilities) -> Panel:
         attendee = _("Your wristband was not changed. One moment, please.")
     if basket is None and screen.refusal.reason is DeclineReason.PAID_OUT:
         return Panel(Light.RED, title, amount, attendee, staff, offers=(_ACCESS_CODE,))
+    if basket is not None and screen.refusal.cause is Doubt.UNAPPROVED:
+        card = decode_record(basket.about).card if basket.about else screen.card
+        prompt = override_command(basket.operation, card), _("Manager's PIN")
+        return Panel(Light.RED, title, amount, attendee, staff, pin_prompt=prompt)
     balance = currency.format(screen.available_minor)
     offer = (_("Charge {balance} and split").format(balance=balance), f"part {balance}")
     return Panel(Light.RED, title, amount, attendee, staff, offers=(offer,) if screen.available_minor else ())

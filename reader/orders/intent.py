@@ -10,6 +10,7 @@ from mesh.errors import StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, INTENT_BYTES_MAX
 from mesh.payments.entries.adjustment import Adjustment, CreditReason, decode_adjustment
 from mesh.payments.entries.end import UnfinishedTap
+from mesh.payments.entries.override import Override
 from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.supplement import Supplement, decode_supplement
@@ -72,6 +73,8 @@ class Basket:
     reason: CreditReason = CreditReason.UNSTATED
     is_overridden: bool = False
     """True if a manager's PIN was entered with the order."""
+    lacks_proof: bool = False
+    """True for a replacement for which only that PIN vouches that the guest is the owner."""
     supervisor: int = 0
     credit: CreditPart | None = None
     """The ticket's credit that this top-up loads, or that this void frees."""
@@ -170,6 +173,8 @@ class IntentDraft:
     order: CheckoutOrder | None = None
     supplement: Supplement | None = None
     adjustment: Adjustment | None = None
+    override: Override | None = None
+    """The OVERRIDE entry to commit with the intent."""
 
     def to_intent(self, written: bytes) -> Intent:
         """Complete the draft with `written`, its record plus signature or MAC."""

@@ -11,6 +11,7 @@ import trio
 from mesh.core.log_flags import LogFlag
 from mesh.errors import LocalError
 from mesh.messages import _
+from mesh.office.location import is_stall_directory
 from mesh.payments.entries.health import Fault, FaultCode
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.running.rules_version import announce_rules_version
@@ -106,6 +107,7 @@ async def serve(
         device.surroundings.monotonic_us,
         lambda: _is_linked(program) or device.site.has_phone(clock.current_time()),
         is_metered=program.options.metered,
+        is_stall=is_stall_directory(device.identity.directory),
         connection=lambda: device.site.connection,
     )
     device.heard = venue.on_batch_received

@@ -105,7 +105,7 @@ async def make_stall(
         fields = ConfigFields(
             name, currency.code, currency.exponent, (ZONE,), AMOUNT_MINOR_MAX, b"", b"", rules=RULES_LATEST
         )
-        await create_venue(office, manager, replace(fields, cash_rounding_minor=cash_rounding_minor))
+        await create_venue(office, manager, replace(fields, cash_rounding_minor=cash_rounding_minor), has_pin=False)
         if prices:
             await record_prices(office, prices)
         _, response = await enrol(office, request, frozenset({Role.READER, Role.TILL}))

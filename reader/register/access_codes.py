@@ -3,21 +3,17 @@
 The code is a password for the balance, so it is never part of a reply's `text` or `fields`, which are logged.
 """
 
-import hmac
-from functools import partial
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.messages import _, sentences, with_full_stop
 from mesh.payments.formats.access_code import access_code, access_link, derive_access_key, is_access_code
 from mesh.payments.running.device import Device
-from mesh.payments.views.config.override_pin import is_override_pin, replacement_pin
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.web.qr import qr_svg, qr_text
 from reader.display.panel_parts import Light, Panel
 from reader.orders.operations import OPERATIONS, TOP_UPS
-from reader.register.drawer import RegisterError, WrongPin
-from reader.register.permissions import PinNeeded
+from reader.register.drawer import RegisterError
 from reader.register.reply import SHEET_S, RegisterReply
 from reader.tap.events import Balance, Green, Red, Screen
 from reader.wristbands.authorisation import DeclineReason
@@ -38,13 +34,6 @@ class GuestAccess(NamedTuple):
     @property
     def caption(self) -> str:
         return _("Wristband {number}, access code {code}").format(number=self.number, code=self.code)
-
-
-class Proof(NamedTuple):
-    """What staff have entered to show that a wristband is the guest's."""
-
-    code: str = ""
-    manager_pin: str = ""
 
 
 def guest_access(device: Device, card: bytes) -> GuestAccess:
@@ -104,59 +93,8 @@ def _code_panel(access: GuestAccess, title: str, advice: str) -> Panel:
     return Panel(Light.PLAIN, title, attendee=advice, staff=staff, qr=qr_svg(access.link))
 
 
-async def check_proof(device: Device, card: bytes, proof: Proof) -> bool:
-    """Raise `RegisterError` unless the wristband may be replaced. Return True if only a manager's PIN allows it.
-
-    A code that is given is checked even where the venue does not require one.
-    """
-    config, number = device.venue.document(), wristband_number(card)
-    if proof.code:
-        if not is_access_code(_access_key(device), card, proof.code):
-            raise RegisterError(
-                _("check the access code: it is wrong for wristband {number}. Nothing was changed").format(
-                    number=number
-                )
-            )
-        return False
-    if config is None or not config.reissue_needs_code:
-        return False
-    if not proof.manager_pin:
-        text = _(
-            "ask the guest for the access code, and type 'reissue {number} code' and the code. Without it, a manager "
-            "can type 'reissue {number} override' and the manager's PIN. Nothing was changed"
-        ).vary(on_page="try again, and enter the access code of wristband {number}. Nothing was changed")
-        raise RegisterError(text.format(number=number))
-    await check_manager_pin(device, proof.manager_pin)
-    return True
-
-
-async def check_owner(device: Device, card: bytes, pin: str, command: str) -> bool:
-    """Like :func:`check_proof`, for a lost wristband, whose finder may have its code. `command` takes the PIN."""
-    config = device.venue.document()
-    owners_pins = None
-    # The help desk must not be able to avoid a required access code by blocking the wristband.
-    if config is not None and not config.reissue_needs_code:
-        blocks = device.views.blocks.in_force(card, device.cards)
-        owners_pins = [replacement_pin(config.card_id_key, card, block.blocked_ms) for block in blocks]
-    if not pin:
-        title = _("Manager's PIN") if owners_pins is None else _("Replacement PIN from the help desk")
-        text = _(
-            "this wristband was reported lost: the help desk must confirm its owner. Then type '{command}' and the "
-            "PIN. Nothing was changed"
-        ).vary(on_page="this wristband was reported lost: the help desk must confirm its owner. Nothing was changed")
-        raise PinNeeded(text.format(command=command), command, title)
-    if owners_pins is None:
-        await check_manager_pin(device, pin)
-        return True
-    if not any(hmac.compare_digest(pin.encode(), expected.encode()) for expected in owners_pins):
-        raise WrongPin(_("wrong replacement PIN: send the guest to the help desk. Nothing was changed"))
-    return False
-
-
-async def check_manager_pin(device: Device, pin: str) -> None:
-    """Raise `RegisterError` unless this is the event's manager's PIN."""
-    config = device.venue.document()
-    if config is None or not config.override_pin:
-        raise RegisterError(_("ask at the office: this event has no manager's PIN. Nothing was changed"))
-    if not await device.surroundings.in_thread(partial(is_override_pin, config.override_pin, pin)):
-        raise WrongPin(_("wrong manager's PIN. Nothing was changed"))
+def check_access_code(device: Device, card: bytes, code: str) -> None:
+    """Raise `RegisterError` unless this is the wristband's code."""
+    if not is_access_code(_access_key(device), card, code):
+        text = _("check the access code: it is wrong for wristband {number}. Nothing was changed")
+        raise RegisterError(text.format(number=wristband_number(card)))

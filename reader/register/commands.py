@@ -74,7 +74,7 @@ class Register:
         self.issuer = ReceiptIssuer(device, currency, print_queue)
         self._reports = RegisterReports(device, drawer, currency, print_queue)
         self._translator = ENGLISH
-        self._top_ups = TopUpReceipts(device, currency, print_queue)
+        self.top_ups = TopUpReceipts(device, currency, print_queue)
         self.sightings, self.clock = Sightings(device), RegisterClock(device)
         self.cashiers = Cashiers(device, drawer)
         self.permissions = Permissions(device, self.cashiers)
@@ -164,11 +164,11 @@ class Register:
             case ["print", *_words] if report := _PRINT_REPORT.fullmatch(line):
                 return await self._print_report(report, screen)
             case ["receipt" | "print" as verb, *typed] if "".join(typed) in {"topup", "top-up"} or (
-                not typed and await self._top_ups.has_only_top_ups()
+                not typed and await self.top_ups.has_only_top_ups()
             ):
                 if not typed:
-                    await self._top_ups.check_same_guest()
-                return await self._top_ups.issue(screen, await self.receipt_language(), prints=verb == "print")
+                    await self.top_ups.check_same_guest()
+                return await self.top_ups.issue(screen, await self.receipt_language(), prints=verb == "print")
             case ["receipt" | "print" as verb, *typed] if not typed or _RECEIPT_ID.fullmatch(typed[0]):
                 number = self._receipt_number(typed[0], needs_series=False) if typed else 0
                 return await self._receipt(number, screen, prints=verb == "print")

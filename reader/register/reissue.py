@@ -7,7 +7,8 @@ aborted are not (:mod:`mesh.payments.views.wristbands.balance`).
 `reissue 3f9a-77c2 not 2` first appends a reimbursement for side 2 of a double spend (:mod:`reader.register.dispute`).
 A power cut between the two steps loses nothing, and the command can be repeated.
 
-A venue may require the command to end in `code 7K2M0-XW4Q1`, or in `override` and a manager's PIN.
+Unless the old wristband was just tapped, the command ends in `code 7K2M0-XW4Q1`, or in `override` and a PIN
+(:mod:`reader.register.ownership`).
 """
 
 import re
@@ -16,12 +17,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
 
-from mesh.core.kinds import Kind, Lane, Operation
+from mesh.core.kinds import Operation
 from mesh.errors import LocalError
 from mesh.messages import Message, _, join, join_with_word, sentences, with_full_stop
 from mesh.payments.entries.giveaway import Amounts, Giveaway
-from mesh.payments.entries.reissue_override import ReissueOverride
-from mesh.payments.entries.staff import NO_CASHIER
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.access_code import parse_credentials
 from mesh.payments.formats.currency import Currency
@@ -38,11 +37,12 @@ from mesh.payments.views.wristbands.replacements import current_replacements
 from mesh.payments.views.wristbands.statement import AccountStatement, records_replaced, wristband_statement
 from mesh.payments.views.wristbands.witnesses import witnessing_taps
 from reader.display import assistance
-from reader.register.access_codes import Proof, check_manager_pin, check_owner, check_proof
 from reader.register.dispute import reimburse_side, reimbursement_text
+from reader.register.ownership import AtCounter, Proof, check_manager_pin, clear_replacement
 from reader.tap.commands import NewOrder
 from reader.tap.events import Balance, Red
 from reader.tap.venue_views import NO_CURRENCY, writer_name
+from reader.wristbands.replacement import withheld_minor
 from reader.wristbands.statement import REISSUE_REASONS, side_lines
 
 type LastPresented = Balance | Red | None
@@ -72,28 +72,33 @@ async def parse_account_command(
     device: Device,
     last: LastPresented,
     sighted: Callable[[bytes], Sequence[bytes]] = lambda card: (),
-    signer: Callable[[], int] = lambda: NO_CASHIER,
     authorise: Callable[[Amounts], Giveaway] = Giveaway,
+    *,
+    has_left: bool = False,
+    is_offline: bool = False,
 ) -> NewOrder | None:
     """Return the order for a `reissue`, `correct` or `payout override` command, or None for any other line.
 
-    `sighted` returns the records that this till has read from a wristband, and `signer` the cashier. `authorise` may
-    refuse a reimbursement.
+    `sighted` returns the records that this till has read from a wristband. `authorise` may refuse a reimbursement.
+    :class:`AtCounter` describes `has_left` and `is_offline`.
     """
     match line.lower().split():
         case ["reissue", *words]:
             request = _parse_reissue(words)
             card = _select_wristband(request.number, device, last)
             _refuse_if_moved_twice(device, card)
-            is_lost = bool(device.views.blocks.in_force(card, device.cards))
-            cashier = signer() if await _check_request(device, card, request, is_lost=is_lost) else None
+            # A balance sync moves nothing, so it needs neither proof nor the ledger.
+            if request.side is None and (sync := await _sync_replacement(device, card, sighted)):
+                return sync
+            dispute = () if request.side is None else ("not", request.side)
+            command = " ".join(("reissue", *(request.number or [wristband_number(card)]), *dispute))
+            counter = AtCounter(last, has_left, is_offline)
+            clearance = await clear_replacement(device, card, request.proof, counter, command)
             is_recorded = request.side is not None and await reimburse_side(device, card, request.side, authorise)
-            sync = await _sync_replacement(device, card, sighted)
-            order = sync or await _reissue(device, card, sighted(card), is_dispute_recorded=is_recorded)
-            if cashier is not None:
-                override = ReissueOverride(card, order.amount_minor, cashier)
-                await device.append(Lane.MONEY, Kind.REISSUE_OVERRIDE, override.encode())
-            return sync or replace(order, is_overridden=cashier is not None, is_owner_confirmed=is_lost)
+            if request.side is not None and (sync := await _sync_replacement(device, card, sighted)):
+                return sync
+            order = await _reissue(device, card, sighted(card), is_dispute_recorded=is_recorded)
+            return replace(order, **clearance._asdict())
         case ["payout", "override", *pin] | ["pay", "out", "override", *pin]:
             await check_manager_pin(device, "".join(pin))
             return NewOrder(Operation.PAYOUT, 0, is_overridden=True)
@@ -116,21 +121,12 @@ def _parse_reissue(words: list[str]) -> _ReissueRequest:
         words, side = [*words[:index], *words[index + 2 :]], words[index + 1]
     if (index := next((n for n, word in enumerate(words) if word in {"code", "override"}), len(words))) < len(words):
         secret = "".join(words[index + 1 :])
-        words, proof = words[:index], Proof(code=secret) if words[index] == "code" else Proof(manager_pin=secret)
+        words, proof = words[:index], Proof(code=secret) if words[index] == "code" else Proof(pin=secret)
     elif (credentials := parse_credentials("".join(words))) is not None:
         words, proof = [credentials[0]], Proof(code=credentials[1])
     if not _NUMBER.fullmatch("".join(words).replace("-", "")):  # The error must not repeat what may be a code.
         raise CannotReissue(_("check the wristband number and the access code. Nothing was changed"))
     return _ReissueRequest(words, side, proof)
-
-
-async def _check_request(device: Device, card: bytes, request: _ReissueRequest, *, is_lost: bool) -> bool:
-    """Raise `RegisterError` unless the wristband may be replaced. Return True if a manager's PIN allows it."""
-    if not is_lost:
-        return await check_proof(device, card, request.proof)
-    dispute = () if request.side is None else ("not", request.side)
-    command = " ".join(("reissue", *request.number, *dispute, "override"))
-    return await check_owner(device, card, request.proof.manager_pin, command)
 
 
 def _select_wristband(number: Sequence[str], device: Device, last: LastPresented) -> bytes:
@@ -148,7 +144,7 @@ async def _reissue(
 ) -> NewOrder:
     statement, number = await _statement(device, card, sighted), wristband_number(card)
     missing, currency = _missing_text(device, statement), _currency(device)
-    held_minor = min(statement.movable_minor, statement.held_back_minor + stale_credit_minor(device.views, card))
+    held_minor = withheld_minor(device.views, card, statement)
     held = _HELD_BACK.format(amount=currency.format(held_minor)) if held_minor else ""
     if not (amount_minor := statement.movable_minor - held_minor):
         reason = held or _why_nothing_moves(device.cards.account(card)).format(number=number)

@@ -67,6 +67,8 @@ def receipt_lines(
 class TopUpReceipts:
     def __init__(self, device: Device, currency: Callable[[], Currency], print_queue: PrintQueue | None) -> None:
         self._device, self._currency, self._print_queue = device, currency, print_queue
+        self.is_at_counter: Callable[[bytes], bool] = lambda card: False
+        """Tells whether a wristband was just tapped. Only then is its code shown: anybody may ask for a receipt."""
 
     async def has_only_top_ups(self) -> bool:
         """Return True if this register has made a top-up, but no sale."""
@@ -86,7 +88,9 @@ class TopUpReceipts:
         if (last := await scan_own_entries(self._device, find_last_top_up)) is None:
             raise RegisterError(_("no top-up has been made at this register yet"))
         top_up, number = last.top_up, wristband_number(last.top_up.record.card)
-        access = self._access(top_up)
+        access, hint = self._access(top_up), ""
+        if access is not None and not self.is_at_counter(top_up.record.card):
+            access, hint = None, _("For a receipt with the access code, tap the wristband first.")
         lines = [*self._lines(last, translate), *_access_lines(access, translate)]
         if prints:
             if self._print_queue is None:
@@ -100,7 +104,7 @@ class TopUpReceipts:
             Light.PLAIN,
             _("TOP-UP RECEIPT"),
             attendee=TAKE_A_PHOTO,
-            staff=status or caption,
+            staff=status or hint or caption,
             offers=() if self._print_queue is None else (_PRINT_OFFER,),
             qr=qr_svg(access.link) if access is not None and access.page else "",
             receipt="\n".join(_wrap(lines)),
@@ -108,7 +112,9 @@ class TopUpReceipts:
         text = "\n".join(_wrap(self._lines(last, str), CONSOLE_COLUMNS))
         fields: dict[str, Json] = {"wristband": number, "amount_minor": top_up.amount_minor, "text": text}
         secret = "" if access is None else access.caption
-        return RegisterReply("top_up_receipt", f"{text}\n{status}".rstrip(), panel, SHEET_S, fields, secret=secret)
+        return RegisterReply(
+            "top_up_receipt", f"{text}\n{status or hint}".rstrip(), panel, SHEET_S, fields, secret=secret
+        )
 
     def _access(self, top_up: RecordedTopUp) -> GuestAccess | None:
         try:

@@ -70,6 +70,14 @@ class LineDisplay:
         """The checkout's latest screen, unless it is so old that its guest may have left."""
         return self._shown if self._now_us() - self._shown_us <= PRESENT_S * 1_000_000 else None
 
+    def is_at_counter(self, card: bytes) -> bool:
+        """Return True if this wristband was just accepted, so that its guest may see its access code."""
+        match self.just_shown:
+            case Green(intent=tap) | (Balance() as tap):
+                return tap.card == card
+            case _:
+                return False
+
     def show(self, screen: Screen, stages_ms: Mapping[str, float]) -> None:
         self._shown, self._shown_us = screen, self._now_us()
         if isinstance(screen, Balance | Red):

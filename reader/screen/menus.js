@@ -90,7 +90,6 @@ export function more(app) {
   const wristbands = () => [
     entry(TEXTS.wristbands.refund, amount(TEXTS.ask.refund, askReason)),
     entry(TEXTS.wristbands.payout, orderAction(TEXTS.wristbands.payout, "payout")),
-    ...(app.about.offers_payout_override ? [entry(TEXTS.wristbands.override, askPayoutPin)] : []),
     entry(TEXTS.wristbands.issue, askTopUp(TEXTS.ask.issue, TEXTS.wristbands.issue, "issue", { optional: true })),
     entry(TEXTS.wristbands.reissue, () => desk.ask(TEXTS.ask.reissue, "wristband", TEXTS.ok, (value) => submitOrder(app, `${TEXTS.wristbands.reissue}: ${value}`, `reissue ${value}`))),
     entry(TEXTS.wristbands.correct, orderAction(TEXTS.wristbands.correct, "correct")),
@@ -103,8 +102,6 @@ export function more(app) {
     entry(TEXTS.crew.single, orderAction(`${TEXTS.crew.title} ${value}`, `refund ${value} crew`)),
     entry(TEXTS.crew.queue, orderAction(`${TEXTS.crew.title} ${value}`, `refund ${value} crew queue`)),
   ], { wide: true });
-
-  const askPayoutPin = () => desk.ask(TEXTS.proof.pin, "pin", TEXTS.ok, (pin) => submitOrder(app, TEXTS.wristbands.payout, `payout override ${pin}`));
 
   const askReason = (value) => desk.menu(TEXTS.credit.ask, () => Object.entries(TEXTS.credit.reasons).map(([reason, name]) =>
     entry(name, orderAction(`${TEXTS.wristbands.refund} ${value}`, `refund ${value} ${reason}`))), { wide: true });
@@ -131,20 +128,23 @@ function setClock(app) {
   desk.ask(labels.date, "date", TEXTS.ok, (date) => desk.ask(labels.time, "time", TEXTS.ok, (time) => confirm(date, time)));
 }
 
-// Complete a `reissue` command with the guest's access code, or with a manager's PIN.
+// The reader has refused a `reissue` command until the guest proves to be the owner.
 export function askForProof(app, command) {
-  const { desk } = app, labels = TEXTS.proof;
-  const ask = (title, kind, word) => () => desk.ask(title, kind, TEXTS.ok, (value) => submitOrder(app, TEXTS.wristbands.reissue, `${command} ${word} ${value}`));
+  const { desk } = app, labels = TEXTS.proof, submit = (line) => submitOrder(app, TEXTS.wristbands.reissue, line);
+  const ask = (title, kind, word) => () => desk.ask(title, kind, TEXTS.ok, (value) => submit(`${command} ${word} ${value}`));
+  desk.close();
   desk.menu(labels.title, () => [
     { name: labels.enter, act: ask(labels.code, "code", "code") },
+    { name: labels.tapped, act: () => submit(command) },
     { name: labels.override, act: ask(labels.pin, "pin", "override") },
   ], { wide: true });
 }
 
-// Complete the `reissue` command of a wristband that was reported lost.
-export function askForReplacementPin(app, command, title) {
+// Complete a payout or a replacement with the PIN that the reader has asked for.
+export function askForOverride(app, command, title) {
+  const name = command.startsWith("reissue") ? TEXTS.wristbands.reissue : TEXTS.wristbands.payout;
   app.desk.close();
-  app.desk.ask(title, "pin", TEXTS.ok, (pin) => submitOrder(app, TEXTS.wristbands.reissue, `${command} ${pin}`));
+  app.desk.ask(title, "pin", TEXTS.ok, (pin) => submitOrder(app, name, `${command} ${pin}`));
 }
 
 // Take deposit items back at a register that shows a keypad instead of products, such as a till.

@@ -7,7 +7,7 @@ import { Desk, onButton } from "./desk.js";
 import { cardFace } from "./faces.js";
 import { DEBOUNCE_MS } from "./grid.js";
 import { watchKeyboard } from "./keyboard.js";
-import { askForProof, askForReplacementPin, askSupervisor, signIn } from "./menus.js";
+import { askForOverride, askForProof, askSupervisor, signIn } from "./menus.js";
 import { money, setDecimals, toMinor, typedMoney } from "./money.js";
 import { Order, Prices } from "./order.js";
 import { askFloat, confirmTopUp } from "./order_prompts.js";
@@ -169,7 +169,8 @@ class App {
     if (!isNew) return;
     if (this.isOwn || !this.isFree) play(state.sound);
     if (state.pin?.[0] === "approve") askSupervisor(this, state.pin[1]);
-    else if (state.pin?.[0].startsWith("reissue")) askForReplacementPin(this, ...state.pin);
+    else if (state.pin?.[0].endsWith(" override")) this.isOwn && askForOverride(this, ...state.pin);
+    else if (state.pin?.[0].startsWith("reissue")) askForProof(this, state.pin[0]);
     else if (state.pin?.[0] === "float") askFloat(this, this.repeat);
     else if (state.pin || (this.isSigningIn && state.refuses)) signIn(this);
     else if (this.isSigningIn) this.onSignedIn();
@@ -329,7 +330,6 @@ class App {
   // -- Paying --
 
   do(command) {
-    if (this.about.reissue_needs_code && /^reissue \S+( not \d+)?$/.test(command)) return askForProof(this, command);
     this.repeat = (approval) => this.wire.do(approval + command);
     this.wire.do(command);
     this.submenu = "";

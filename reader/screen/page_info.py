@@ -85,7 +85,6 @@ class PageInfo:
     def about(self, screen: str) -> RegisterInfo:
         self._polled.set()
         backlog, abilities, config = self._backlog(), self._abilities(), self._device.venue.document()
-        has_pin = config is not None and bool(config.override_pin)
         connection = self._device.site.connection
         return RegisterInfo(
             name=self._device.certificate.name,
@@ -106,8 +105,6 @@ class PageInfo:
             left=self._low_stock,
             catch_up_percent=None if backlog is None else backlog.percent,
             clock_is_wrong=self._register.clock.fault() is not None,
-            offers_payout_override=has_pin and self._device.views.closes.last_night() is not None,
-            reissue_needs_code=config is not None and config.reissue_needs_code,
             scans_tickets=Role.TILL in abilities.roles or self._device.views.tickets.is_used,
             large_top_up_minor=None if config is None else config.large_top_up_minor,
             bar=own_names(self._device)[-1],

@@ -219,8 +219,6 @@ class RegisterInfo:
     """Remaining quantity by product number, for products that are low in stock."""
     catch_up_percent: int | None = None
     """The progress of catching up, while the reader is far behind."""
-    offers_payout_override: bool = False
-    reissue_needs_code: bool = False
     scans_tickets: bool = False
     """True where a guest may show a ticket, whose digits must not be taken for an amount."""
     clock_is_wrong: bool = False
@@ -260,8 +258,6 @@ class RegisterInfo:
             "has_antenna": self.has_antenna,
             "left": self.left,
             "catch_up_percent": self.catch_up_percent,
-            "offers_payout_override": self.offers_payout_override,
-            "reissue_needs_code": self.reissue_needs_code,
             "scans_tickets": self.scans_tickets,
             "clock_is_wrong": self.clock_is_wrong,
             "large_top_up_minor": self.large_top_up_minor,

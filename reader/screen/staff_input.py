@@ -26,7 +26,7 @@ from reader.register import access_codes
 from reader.register.allowances import prepare_allowance
 from reader.register.bar import own_names, sold_out_products
 from reader.register.commands import Register
-from reader.register.drawer import FloatNeeded, RegisterError
+from reader.register.drawer import FloatNeeded, RegisterError, WrongPin
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
 from reader.register.last_top_up import build_correction, ends_with_top_up
 from reader.register.own_sales import scan_own_entries
@@ -56,6 +56,7 @@ from reader.tap.commands import Barrier, Command, NewOrder, RefundOrder, VoidLas
 from reader.tap.events import Cancel, InvalidCommand
 from reader.tap.payment_flow import cash_due_minor, required_method
 from reader.tap.phases import Armed, Idle
+from reader.wristbands.limit_checks import OUTAGES
 
 SAME_AGAIN: Final = "same"
 STAFF_POLL_S: Final = 1.0
@@ -77,6 +78,7 @@ class StaffInput:
         self._checkout, self._abilities = checkout, abilities
         self._fiscal, self._night = fiscal, night
         register.permissions.unfinished = lambda: unfinished_giveaways(live.machine)
+        register.top_ups.is_at_counter = lines.is_at_counter
         register.cashiers.on_signed_out = self._cancel_abandoned_order
         self._quota = SalesQuota(device)
         self._last_orders: dict[str, str] = {}
@@ -285,10 +287,22 @@ class StaffInput:
         return command
 
     async def _parse_account_command(self, line: str, screen: str) -> NewOrder | None:
+        if is_account_command(line):
+            await self._until_processed()  # An order that was just entered ends the previous guest's turn.
         register, last = self._register, self._lines.last_seen
-        signer, authorise = partial(register.cashiers.at, screen), partial(register.permissions.authorise, screen)
-        async with register.cashiers.pin_attempt(screen) if "override" in line.split() else nullcontext():
-            return await parse_account_command(line, self._device, last, register.sightings.of, signer, authorise)
+        try:
+            async with register.cashiers.pin_attempt(screen) if "override" in line.split() else nullcontext():
+                return await parse_account_command(
+                    line,
+                    self._device,
+                    last,
+                    register.sightings.of,
+                    partial(register.permissions.authorise, screen),
+                    has_left=self._lines.just_shown is not last,
+                    is_offline=self._device.site.connection in OUTAGES,
+                )
+        except WrongPin as error:
+            raise PinNeeded(message_of(error), f"{line.partition(' override')[0]} override", _("PIN")) from None
 
     async def _load_ticket(self, ticket: bytes | None) -> NewOrder:
         self._require_tap(Operation.TOP_UP)

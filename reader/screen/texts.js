@@ -89,11 +89,12 @@ export const TEXTS = {
   notZero: _("It must be more than zero."),
   tooManyDecimals: _("Too many decimals."),
   proof: {
-    title: _("Ask the guest for the wristband's access code"),
+    title: _("Ask the guest for proof"),
     enter: _("Enter access code"),
     code: _("Access code"),
-    override: _("Manager override"),
-    pin: _("Manager's PIN"),
+    tapped: _("Old wristband was just tapped"),
+    override: _("Enter a PIN"),
+    pin: _("PIN of the help desk or the manager"),
   },
   voidTopUp: { title: _("Void or correct top-up"), all: _("Void last top-up"), correct: _("Correct the amount"), ask: _("Correct amount of the last top-up") },
   credit: {
@@ -161,7 +162,6 @@ export const TEXTS = {
   wristbands: {
     refund: _("Credit without receipt"),
     payout: _("Payout"),
-    override: _("Payout with PIN"),
     issue: _("New wristband"),
     reissue: _("Replace wristband"),
     correct: _("Sync balance"),

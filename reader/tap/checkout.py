@@ -24,6 +24,7 @@ from mesh.device.own_logs import EntryDraft
 from mesh.payments.entries.aborted_credit import encode_aborted_credit
 from mesh.payments.entries.card_refund import CardRefund, RefundState
 from mesh.payments.entries.kept_top_up import KeptTopUp
+from mesh.payments.entries.override import Override
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sighting import encode_sighting
 from mesh.payments.entries.supplement import Supplement
@@ -59,10 +60,12 @@ SIGHTINGS_LOGGED_MAX: Final = 20_000
 """Records that one process logs, which is about 4% of its control quota."""
 
 
-def intent_transaction(opened: OpenIntent) -> JournalTransaction:
+def intent_transaction(opened: OpenIntent, override: Override | None = None) -> JournalTransaction:
     """Store an intent. One that involves a ticket is also logged, so that other tills know of it if it is torn."""
     load = opened.intent.ticket_load()
-    entries = () if load is None else (EntryDraft(Lane.MONEY, Kind.TICKET_LOAD, load.encode()),)
+    entries: tuple[EntryDraft, ...] = () if load is None else (EntryDraft(Lane.MONEY, Kind.TICKET_LOAD, load.encode()),)
+    if override is not None:
+        entries += (EntryDraft(Lane.MONEY, Kind.OVERRIDE, override.encode()),)
     return JournalTransaction(entries, ((opened.intent.tap_id, opened.encode()),), events.IntentDurable(opened))
 
 
@@ -396,7 +399,7 @@ class Checkout:
     def _action_for(self, effect: events.Effect) -> CheckoutAction:
         match effect:
             case events.StoreIntent(draft=draft):
-                return intent_transaction(self._sign_intent(draft))
+                return intent_transaction(self._sign_intent(draft), draft.override)
             case events.CommitEntry(intent=intent):
                 (opened,) = (opened for opened in self.machine.open_intents if opened.intent.tap_id == intent.tap_id)
                 return self._commit(replace(opened, intent=intent), self.machine.partial)

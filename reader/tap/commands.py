@@ -46,6 +46,8 @@ class NewOrder:
     reason: CreditReason = CreditReason.UNSTATED
     is_overridden: bool = False
     """True if a manager's PIN was entered with the order."""
+    lacks_proof: bool = False
+    """True for a replacement for which only that PIN vouches that the guest is the owner."""
     supervisor: int = 0
     credit: CreditPart | None = None
     asks_method: bool = False
@@ -72,6 +74,7 @@ class NewOrder:
             corrects=self.corrects,
             reason=self.reason,
             is_overridden=self.is_overridden,
+            lacks_proof=self.lacks_proof,
             credit=self.credit,
             asks_method=self.asks_method,
             may_ask=self.may_ask,

@@ -12,6 +12,7 @@ from mesh.payments.entries.wristband_record import decode_record
 from reader.messages import type_or_touch
 from reader.orders.intent import Basket
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
+from reader.wristbands.decline_text import NOTHING_TO_MOVE
 from reader.wristbands.statement import records_on_chip
 
 _USED_SINCE_TOP_UP: Final = TapRefusal(
@@ -48,6 +49,8 @@ def amount_for(basket: Basket, presented: PresentedWristband, owed_minor: int | 
             return _recheck_reissue(basket, presented)
         case Operation.REISSUE if record is not None and decode_record(basket.about).card == record.card:
             return _correction(basket, record.encode(), record.balance)
+        case Operation.REISSUE if not basket.amount_minor:
+            return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, NOTHING_TO_MOVE.staff, NOTHING_TO_MOVE.attendee)
         case _:
             return basket.amount_minor
 

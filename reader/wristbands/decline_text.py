@@ -11,6 +11,7 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.offline_limits import Caps, Limit
 from mesh.payments.formats.online_check import CheckVerdict
 from mesh.payments.views.wristbands.caps import TillCap, TillTotals
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.wristbands.offline_limits import CheckCause, Doubt, OnlineCheckState, SettlementStatus
 
 GO_TO_TILL: Final = _("Please take your wristband to a till for help.").vary(at_till="One moment, please.")
@@ -100,7 +101,7 @@ _CEILINGS: Final[Mapping[Operation, str]] = {
     Operation.PAYOUT: _("This payout needs an online check").vary(for_void="This void needs an online check"),
     Operation.REISSUE: _("This transfer needs an online check"),
 }
-"""The texts for operations other than a sale, in place of those for `Limit.CEILING` and `Doubt.BALANCE`."""
+"""The texts for operations other than a sale, in place of those for the ceiling and for doubts about the balance."""
 
 
 _VERDICTS: Final[Mapping[CheckVerdict, str]] = {
@@ -137,16 +138,10 @@ _UNANSWERED: Final[Mapping[Operation, _OfflineAdvice]] = {
         attendee=_("Your wristband cannot be checked right now. Please come back later, or ask at the office."),
         unknown=_("Do not pay out. Send the guest to the office.").vary(for_void="Send the guest to the office."),
     ),
-    Operation.REISSUE: _OfflineAdvice(
-        staff=_("Try again later, or send the guest to a till that is online."),
-        attendee=_("Your balance cannot be moved while this till is offline. Please go to another till."),
-        unknown=_("Send the guest to the office."),
-    ),
 }
 
-UNCHECKED_AFTER_EVENT: Final = DeclineText(
-    _("Try again later, or ask a manager: the event has ended, so this balance needs an online check."),
-    _UNANSWERED[Operation.PAYOUT].attendee,
+NOTHING_TO_MOVE: Final = DeclineText(
+    _("Send the guest to the office: this balance has been spent, paid out or moved."), _("Please ask at the office.")
 )
 UNCONFIRMED_BALANCE: Final = DeclineText(
     _("Take another payment, or let this reader sync: it cannot confirm this wristband's balance."), _SALE.attendee
@@ -158,6 +153,23 @@ def check_pending(operation: Operation, cause: CheckCause) -> DeclineText:
         _("Tap the same wristband again in a moment. {limit}.").format(limit=_describe_cause(operation, cause)),
         _("One moment, please: your wristband is being checked."),
     )
+
+
+def override_command(operation: Operation, card: bytes) -> str:
+    """Return the command that repeats a payout or a replacement once the manager's PIN is added."""
+    return "payout override" if operation is Operation.PAYOUT else f"reissue {wristband_number(card)} override"
+
+
+def ask_for_pin(operation: Operation, card: bytes) -> DeclineText:
+    staff = _(
+        "Ask a manager to type '{command}' and the manager's PIN, which the office shows under Wristbands. The ledger "
+        "cannot confirm this balance."
+    ).vary(
+        on_page="Ask a manager for the manager's PIN, which the office shows under Wristbands. The ledger cannot "
+        "confirm this balance."
+    )
+    attendee = _("One moment, please: a manager has to confirm this.")
+    return DeclineText(staff.format(command=override_command(operation, card)), attendee)
 
 
 def check_unanswered(operation: Operation, cause: CheckCause, settlement: SettlementStatus) -> DeclineText:
@@ -191,12 +203,10 @@ def check_refused(operation: Operation, verdict: CheckVerdict) -> DeclineText:
     return DeclineText(sentences(action, _VERDICTS[verdict]), GO_TO_TILL)
 
 
-def above_ledger_balance(operation: Operation, balance: str, *, omits_sales: bool = False) -> DeclineText:
+def above_ledger_balance(operation: Operation, balance: str) -> DeclineText:
     """Explain that the service approved only `balance`, which is less than the tap's amount."""
     if operation is Operation.REISSUE:
         staff = _("Let this till sync, then try again: the old wristband's account has only {balance}.")
-        if omits_sales:
-            staff = _("Send the guest to a till at another site: the old wristband's account has only {balance}.")
         attendee = _("Your account balance is {balance}. One moment, please.")
     elif operation is Operation.PAYOUT:
         staff = _("Do not pay out. Send the guest to the office: this wristband's account has only {balance}.").vary(
@@ -221,6 +231,6 @@ def reserved_elsewhere(reserved: str) -> DeclineText:
 def _describe_cause(operation: Operation, cause: CheckCause) -> str:
     # A top-up that would use the last offline tap is declined, although that limit is not reached yet.
     is_future_limit = operation is Operation.TOP_UP and cause is Limit.TAPS
-    if is_future_limit or cause is Limit.CEILING or cause is Doubt.BALANCE:
-        return _CEILINGS.get(operation, _CAUSES[cause])
+    if is_future_limit or cause in {Limit.CEILING, Doubt.BALANCE, Doubt.UNAPPROVED}:
+        return _CEILINGS.get(operation) or _CAUSES[cause]
     return _CAUSES[cause]

@@ -1,5 +1,8 @@
 """Whether a tap needs an online check, and what the response allows (spec/check.md, "When a check is required").
 
+A cash payout or a replacement always needs one, because another till may have paid out or moved the same balance, and
+the guest may have spent it. The manager's PIN stands in for a check that the ledger cannot answer, but lifts no limit.
+
 The limits themselves are in :mod:`reader.wristbands.offline_limits`.
 """
 
@@ -22,7 +25,7 @@ from reader.wristbands.presented import PresentedWristband
 from reader.wristbands.refusal import DeclineReason, TapRefusal
 from reader.wristbands.terms import VenueTerms
 
-_OUTAGES: Final = frozenset({Connection.NO_LEDGER, Connection.NO_NETWORK})
+OUTAGES: Final = frozenset({Connection.NO_LEDGER, Connection.NO_NETWORK})
 
 
 def check_offline_limits(
@@ -61,7 +64,7 @@ def _check_first_credit(
     tap: TapRequest, record: WristbandRecord, settlement: SettlementStatus, terms: VenueTerms
 ) -> TapRefusal | None:
     """Decline a blank wristband's top-up if the limits allow nothing offline. It has no record to ask about."""
-    if tap.operation not in TOP_UPS or not tap.amount_minor or settlement.connection not in _OUTAGES:
+    if tap.operation not in TOP_UPS or not tap.amount_minor or settlement.connection not in OUTAGES:
         return None
     cause = offline_limits.limit_blocking_top_up(record, tap.amount_minor, settlement, terms.limits)
     if cause is None:
@@ -86,9 +89,12 @@ def _find_check_cause(
     if tap.later_minor:
         return _limit_blocking_last_part(tap, record, settlement, terms)
     is_cash = tap.operation is Operation.PAYOUT
-    if is_cash and _needs_check_after_event(tap, settlement):
-        return Doubt.BALANCE
-    return offline_limits.limit_blocking_debit(record, tap.amount_minor, settlement, terms.limits, is_cash=is_cash)
+    cause = offline_limits.limit_blocking_debit(record, tap.amount_minor, settlement, terms.limits, is_cash=is_cash)
+    if cause is not None or not is_cash:
+        return cause
+    if tap.is_top_up_void:  # It returns what this till has just taken, unless the office may have done so by bank.
+        return Doubt.BALANCE if settlement.may_be_paid_by_bank() else None
+    return Doubt.UNAPPROVED if _needs_approval(tap, settlement) else None
 
 
 def _can_check_online(current: WristbandRecord, settlement: SettlementStatus) -> bool:
@@ -125,12 +131,12 @@ def _limit_blocking_last_part(
     return offline_limits.limit_blocking_debit(last, tap.total_minor, by_then, terms.limits, is_cash=False)
 
 
-def _needs_check_after_event(tap: TapRequest, settlement: SettlementStatus) -> bool:
-    """Return True if the office may have paid this balance by bank, so that a till could pay it a second time."""
+def _needs_approval(tap: TapRequest, settlement: SettlementStatus) -> bool:
+    """Return True if a cash payout or a replacement needs an online check, whatever its amount."""
     # A manager's override never skips a check that the service can answer.
     if tap.is_overridden and settlement.is_unanswerable:
         return False
-    return settlement.may_be_paid_by_bank()
+    return settlement.guards_balance
 
 
 def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal | None:
@@ -144,23 +150,14 @@ def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueT
         return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, advice, _("One moment, please."))
 
     old_status = presented.replaced
-    if not _reissue_needs_approval(tap, old_status, terms):
+    if not _needs_approval(tap, old_status):
         return None
     response = old_status.response
     if response is None:
-        return _require_online_check(tap, old_status, tap.about, Doubt.BALANCE)
+        return _require_online_check(tap, old_status, tap.about, Doubt.UNAPPROVED)
     if response.verdict is CheckVerdict.ALLOWED:
         return _check_approved_amount(tap, response.allowed_minor, old_status, terms)
     return _refused_by_service(tap, response.verdict)
-
-
-def _reissue_needs_approval(tap: TapRequest, old_status: SettlementStatus, terms: VenueTerms) -> bool:
-    """The old wristband may have spent the money elsewhere, so a till moves at most the ceiling without asking."""
-    if old_status.omits_sales:  # A metered till never learns of such sales, so it asks for any amount.
-        return True
-    if _needs_check_after_event(tap, old_status):
-        return True
-    return tap.amount_minor > terms.limits.ceiling_minor
 
 
 def _check_approved_amount(
@@ -170,10 +167,10 @@ def _check_approved_amount(
         return None
     if settlement.reserved_minor:
         text = decline_text.reserved_elsewhere(terms.currency.format(settlement.reserved_minor))
+    elif tap.operation is Operation.REISSUE and not approved_minor:
+        text = decline_text.NOTHING_TO_MOVE
     else:
-        text = decline_text.above_ledger_balance(
-            tap.operation, terms.currency.format(approved_minor), omits_sales=settlement.omits_sales
-        )
+        text = decline_text.above_ledger_balance(tap.operation, terms.currency.format(approved_minor))
     return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text.staff, text.attendee, detail=text.detail)
 
 
@@ -202,16 +199,17 @@ def _require_online_check(
 
     is_pending = settlement.check_state in {OnlineCheckState.NOT_YET, OnlineCheckState.WAITING}
     # A debit waits even in an outage: a takeover may answer it, and its timeout can waive a check (`is_offline`).
-    is_hopeless = tap.operation is Operation.TOP_UP and settlement.connection in _OUTAGES
+    # A tap that lacks only the manager's PIN does not, because it waits once it has that.
+    lacks_pin = cause is Doubt.UNAPPROVED and not tap.is_overridden
+    is_hopeless = (tap.operation is Operation.TOP_UP or lacks_pin) and settlement.connection in OUTAGES
     if is_pending and settlement.is_reachable and not is_hopeless:
         return decline(DeclineReason.CHECK_NEEDED, decline_text.check_pending(tap.operation, cause))
 
     if settlement.presumed_verdict is not None:
         return replace(_outdated(tap, settlement.presumed_verdict), check=new_request)
 
-    takes_balance = tap.operation in {Operation.PAYOUT, Operation.REISSUE} and not tap.is_top_up_void
-    if takes_balance and _needs_check_after_event(tap, settlement):
-        return decline(DeclineReason.CHECK_UNANSWERED, decline_text.UNCHECKED_AFTER_EVENT)
+    if cause is Doubt.UNAPPROVED:
+        return decline(DeclineReason.CHECK_UNANSWERED, decline_text.ask_for_pin(tap.operation, request.card))
 
     is_above_account = tap.amount_minor > (settlement.account_minor or 0)
     if tap.operation is Operation.SALE and settlement.may_be_forged and is_above_account:

@@ -13,8 +13,8 @@ The offline counters are part of the signed wristband record. These rules apply,
    overdraw it at all, nor may a wristband with an invalid credit, or one that a stolen key may have written
    (:mod:`reader.wristbands.stolen_keys`). Money that is reserved for another tap cannot be spent.
 5. A payout beyond that account needs an online check, because cash is unrecoverable. Only when the device is offline
-   do rules 3 and 4 decide alone.
-6. The void of a top-up adds nothing to the record's counters, but is otherwise a payout. Even without an
+   do rules 3 and 4 decide alone. Any other payout needs the check or a PIN (:mod:`reader.wristbands.limit_checks`).
+6. The void of a top-up adds nothing to the record's counters, but has a payout's limits. Even without an
    acknowledgement here, the service may have the top-up, and may have let a copy spend all of it.
 """
 
@@ -47,6 +47,8 @@ class Doubt(Enum):
     """A standing update says that the record has been replaced."""
     BALANCE = "balance"
     """The entries here do not prove that the money is still in the account."""
+    UNAPPROVED = "unapproved"
+    """It is a cash payout or a replacement. Only the manager's PIN can stand in for the check."""
 
 
 type CheckCause = Limit | Doubt
@@ -108,6 +110,10 @@ class SettlementStatus:
     """True if this device is behind a metered uplink, so that `account_minor` lacks other sites' sales."""
     may_be_forged: bool = False
     """True if the balance may come from a missing device that has the MAC key."""
+    needs_ledger: bool = False
+    """True if every cash payout and replacement needs an online check. Only a stall, which sees every tap, has none."""
+    later_balance: Callable[[], tuple[bytes, int] | None] = field(default=lambda: None, compare=False, repr=False)
+    """Looks up the record and amount for a replacement, if taps that follow this record are known by now."""
     may_be_paid_by_bank: Callable[[], bool] = field(default=lambda: False, compare=False, repr=False)
     """Looks up whether the office can make payout runs now, which only payouts and reissues need."""
     duplicate_minor: int = 0
@@ -137,6 +143,11 @@ class SettlementStatus:
     def available_minor(self) -> int | None:
         """The part of the known account that is not reserved."""
         return None if self.account_minor is None else self.account_minor - self.reserved_minor
+
+    @property
+    def guards_balance(self) -> bool:
+        """True if only an approval, or the manager's PIN, lets a till take the balance off the wristband."""
+        return self.needs_ledger or self.may_be_paid_by_bank()
 
     @property
     def is_approved(self) -> bool:

@@ -33,6 +33,7 @@ from reader.tap.events import Screen
 from reader.tap.venue_views import VenueViews
 from tests.simulators.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
 from tests.simulators.shell.machine import SimMachine
+from tests.support.manager_pin import STORED_PIN
 
 START_MINOR: Final = 2_000
 """The wristband's initial balance."""
@@ -168,6 +169,7 @@ def prepare_venue(bar: Bar, chip: Chip, *, rules: int = RULES_LATEST) -> Initial
             card_id_key=CARD_ID_KEY,
             card_mac_key=CARD_MAC_KEY,
             rules=rules,
+            override_pin=STORED_PIN,
         )
         await life.device.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_initial_change(control, fields))
         await life.device.append(Lane.CONTROL, Kind.DEVICE, bar.other_bar.certificate.der)

@@ -30,6 +30,7 @@ from tests.crash.ledger_lives import Owed, open_ledger, owed_by, run_step
 from tests.crash.tap_cases import shown_as_paid
 from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
 from tests.simulators.shell.invariants import read_all_logs
+from tests.support.manager_pin import PIN
 
 BEER_MINOR = 850
 """Including the deposit."""
@@ -153,7 +154,9 @@ class Site:
         await life.holds(self.band)
 
     async def replace_wristband(self, life):
-        await life.types(await parse_account_command(f"reissue {id_of(self.band).hex()}", life.device, None))
+        await life.types(
+            await parse_account_command(f"reissue {id_of(self.band).hex()} override {PIN}", life.device, None)
+        )
         assert isinstance(await life.holds(self.spare), Green)
 
     async def sync_balance(self, life):

@@ -13,6 +13,7 @@ from mesh.payments.views.night.scope import WHOLE_EVENT
 from reader.chips.image import blank_image
 from tests.property.evening.staffed_till import BERT, play, warnings
 from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
+from tests.support.manager_pin import PIN
 
 pytestmark = pytest.mark.full
 
@@ -30,7 +31,7 @@ def test_queue_needs_one_pin_and_serves_each_wristband_once(tmp_path):
             await till.host.present(band)
         await till.do("cancel")
         await till.host.present(crew[3])
-        await till.do("sale 5", "tap", "payout")
+        await till.do("sale 5", "tap", f"payout override {PIN}")
         screens = await till.host.present(till.band)
         assert "EUR 25.00 stays as a crew allowance" in screens[-1].text
 

@@ -26,6 +26,7 @@ from reader.screen import command_parser, night_commands, staff_input
 from tests.property.evening.staffed_till import ANNA, BERT, CLEO, Till, play, warnings
 from tests.property.evening.venue import until
 from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
+from tests.support.manager_pin import PIN
 from tests.support.wording import ShiftNotice
 
 MOVES_NO_MONEY = {"sign", "signin", "signout", "report", "close"}
@@ -420,7 +421,9 @@ def test_wrong_pins_are_delayed_despite_right_ones_and_restarts(tmp_path):
 
 def test_typed_commands_keep_their_released_rules_without_the_column(tmp_path):
     async def scene(till):
-        await till.do("refund 150 goodwill", "tap", "payout", "tap", "count 350", "close", "order fries, gift")
+        await till.do(
+            "refund 150 goodwill", "tap", f"payout override {PIN}", "tap", "count 350", "close", "order fries, gift"
+        )
         await till.do("sign out", "topup 5", "tap")
         await till.refuses("order fries", ShiftNotice.NOBODY_SIGNED_IN)
         for _ in range(5):

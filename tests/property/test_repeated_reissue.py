@@ -5,6 +5,7 @@ import pytest
 from reader.chips.image import blank_image
 from tests.property.evening.staffed_till import ANNA, Till, play
 from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
+from tests.support.manager_pin import PIN
 
 
 async def read_balance(till):
@@ -24,7 +25,7 @@ def test_late_money_reaches_the_current_wristband_once(tmp_path, replacements, t
         for index in range(replacements):
             number = (await read_balance(till))["wristband"]
             till.band = EmulatedWristband(f"new {index}", blank_image(bytes([9 + index]) * 8))
-            await till.do(f"reissue {number}", "tap")
+            await till.do(f"reissue {number} override {PIN}", "tap")
         await till.venue.synchronise()
         await bar.do("void")
         await bar.host.present(till.band)
@@ -37,7 +38,7 @@ def test_late_money_reaches_the_current_wristband_once(tmp_path, replacements, t
             assert "Tap the replacement" in wrong.text
             await till.host.present(till.band, tear_at)
         await till.do(f"reissue {old}", "tap")
-        await till.refuses(f"reissue {old}", "already been moved")
+        await till.refuses(f"reissue {old} override {PIN}", "already been moved")
         assert (await read_balance(till))["balance_minor"] == 10_000
         cards = till.host.device.cards
         assert sum(cards.account(card).balance_minor for card in cards.cards()) == 10_000

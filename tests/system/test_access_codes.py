@@ -1,4 +1,4 @@
-"""Real programs without a network: a bar and a till show one access code, which a replacement then needs."""
+"""Real programs: a bar and a till show one access code, which a replacement then needs."""
 
 import json
 import re
@@ -6,15 +6,13 @@ import subprocess
 
 import pytest
 
-from mesh.office.manager import as_manager
-from mesh.office.sign_off import end_event
 from mesh.payments.formats.access_code import parse_credentials
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.inspected_screen import Gallery, InspectedScreen
 from tests.support.browser.touch_screen import Fingers
 from tests.support.hardware.network_printer import NetworkPrinter
 from tests.support.processes.commands import TAPMESH, VENUE
-from tests.support.processes.deployment import Reader, create_office, enrol
+from tests.support.processes.deployment import Reader, create_office, enrol, start_settlement
 from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import run, run_ok
 from tests.support.wording import Button, Headline, Prompt
@@ -46,20 +44,32 @@ def scan_guest_link(staff, number, *camera):
     return link
 
 
-def replace_wristband(staff, number, *proof):
-    Fingers(staff.page).touch(
-        Button.MORE, Button.WRISTBANDS, "Replace wristband", *number.replace("-", ""), "OK", *proof
-    )
+def replace_wristband(staff, number, *proof, prompt="Ask the guest for proof"):
+    Fingers(staff.page).touch(Button.MORE, Button.WRISTBANDS, "Replace wristband", *number.replace("-", ""), "OK")
+    staff.reads(prompt)
+    Fingers(staff.page).touch(*proof)
     staff.touch("OK")
+
+
+def check_receipt_has_no_code_for_the_next_guest(till, staff, code):
+    till.present("stranger")
+    staff.sees("plain", Headline.BALANCE)
+    till.remove_wristband()
+    Fingers(staff.page).touch(Button.MORE, Button.WRISTBANDS, "Last top-up receipt")
+    staff.reads("tap the wristband first")
+    assert code not in staff.text("body")
+    staff.choose("Done")
+    till.request("cancel")
 
 
 def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, require_program):
     office = create_office(tmp_path / "event")
-    output = run_ok(VENUE, "edit", "--venue", office, "--guest-page", PAGE, "--reissue-code")
-    (pin,) = re.findall(r"its code: (\d{8})", output)
+    run_ok(VENUE, "edit", "--venue", office, "--guest-page", PAGE)
+    (pin,) = re.findall(r"\d{8}", run_ok(VENUE, "pin", "--venue", office))
+    service = stack.enter_context(start_settlement(enrol(office, "Ledger", "settlement")))
     directory, printer = enrol(office, "Entrance", "till"), NetworkPrinter(stack)
     till, bar = Reader(directory, stack), Reader(enrol(office, "Bar", "reader"), stack)
-    till.start("--screen=0", printer.option)
+    till.start("--screen=0", printer.option, f"--upstream={service.until('ready')['address']}")
     browser, gallery = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile")), Gallery(None)
     camera = require_program("zbarimg"), tmp_path / "screen.png"
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
@@ -75,8 +85,9 @@ def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, requ
     assert first_link == link and link in printer.paper(f"Access code {code}")
 
     staff.choose("Done")
+    check_receipt_has_no_code_for_the_next_guest(till, staff, code)
     assert "tap the wristband without an order first" in till.request("code", "refused")["reason"]
-    assert "ask the guest for the access code" in till.request(f"reissue {number}", "refused")["reason"]
+    assert "ask the guest for proof" in till.request(f"reissue {number}", "refused")["reason"]
     for mistyped in (code, pin, f"reissue {number} {pin}", f"topup {code}", f"float {link}"):
         till.request(mistyped, "refused")
     assert "unknown command" in till.request(f"reisue {number} code {code}", "refused")["reason"]
@@ -87,7 +98,7 @@ def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, requ
     second = till.program.until("green")["wristband"]
     till.remove_wristband()
     scan_guest_link(staff, second, *camera)
-    replace_wristband(staff, second, "Manager override", *pin)
+    replace_wristband(staff, second, "Enter a PIN", *pin)
     staff.sees("plain", Headline.BALANCE_TRANSFER)
     till.present("third")
     assert till.program.until("green")["balance_minor"] == 2000
@@ -110,31 +121,38 @@ def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, requ
     assert not {name: problems for name, problems in gallery.problems.items() if problems}
 
 
-def test_offline_payout_after_the_event_needs_the_managers_pin(tmp_path, stack, require_program):
+def test_offline_till_asks_once_for_the_managers_pin(tmp_path, stack, require_program):
     office = create_office(tmp_path / "event")
-    (pin,) = re.findall(r"its code: (\d{8})", run_ok(VENUE, "edit", "--venue", office, "--reissue-code"))
-    enrol(office, "Ledger", "settlement")
-    as_manager(office, end_event)
+    (pin,) = re.findall(r"its code: (\d{8})", run_ok(VENUE, "edit", "--venue", office, "--new-pin"))
     till = Reader(enrol(office, "Entrance", "till"), stack)
     till.start("--screen=0")
     browser, gallery = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile")), Gallery(None)
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
-    till.tap("topup 20")
+    number = till.tap("topup 20", "lost")["wristband"]
     staff.reads(Headline.TOPPED_UP)
 
+    replace_wristband(staff, number, *"00000000", prompt="Manager's PIN")
+    staff.reads("Wrong manager's PIN")
+    staff.touch(*pin, "OK")
+    staff.sees("plain", Headline.BALANCE_TRANSFER)
+    till.present()
+    new = till.program.until("green")["wristband"]
+    till.remove_wristband()
     Fingers(staff.page).touch(Button.MORE, Button.WRISTBANDS, "Payout")
     staff.reads(Prompt.OPENING_FLOAT)
     staff.touch(*"50", "OK")
     staff.sees("plain", "PAYOUT")
     till.present()
     assert till.program.until("red")["reason"] == "check_unanswered"
-    staff.reads("the event has ended")
+    staff.reads("which the office shows under Wristbands")
     till.remove_wristband()
-    staff.touch(Button.MORE, Button.WRISTBANDS, "Payout with PIN", *pin, "OK")
+    staff.touch(*pin, "OK")
     staff.sees("plain", "PAYOUT")
     till.present()
     assert till.program.until("green")["amount_minor"] == 2000
     assert pin not in json.dumps(till.program.seen)
+    report = " ".join(run(TAPMESH, "night", "show", "--dir", till.directory).stdout.split())
+    assert re.search(rf"replacement of {number} \(EUR 20.00.*approval and proof of ownership; payout of {new}", report)
     assert not {name: problems for name, problems in gallery.problems.items() if problems}
 
 

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.hardware.nfc_reader import band, bar, outcome, venue
+from tests.support.manager_pin import manager_pin
 from tests.support.processes.commands import STATUS
 from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle
 from tests.support.processes.programs import Line, Program, run
@@ -31,8 +32,10 @@ def present_for_balance(bar: Reader, reader: Program, band: Path) -> Program:
 
 @pytest.mark.proves("S1.20", "S2.16")
 @pytest.mark.full
-def test_every_operation_from_the_first_top_up_to_a_new_wristband(bar: Reader, band: Path, tmp_path: Path) -> None:
-    reader = bar.start()
+def test_every_operation_from_the_first_top_up_to_a_new_wristband(
+    bar: Reader, band: Path, venue: Path, tmp_path: Path
+) -> None:
+    reader, pin = bar.start(), manager_pin(venue)
     bar.present(band)
     pay(reader, "topup 20.00")
     present_for_balance(bar, reader, band)
@@ -53,11 +56,11 @@ def test_every_operation_from_the_first_top_up_to_a_new_wristband(bar: Reader, b
         ("top_up", 2000),
     ]
     first.kill()
-    assert reader.request(f"reissue {seen['wristband']}", "amber")["amount_minor"] == 1750
+    assert reader.request(f"reissue {seen['wristband']} override {pin}", "amber")["amount_minor"] == 1750
     bar.present(tmp_path / "new band")
     assert outcome(reader)["balance_minor"] == 1750
     second = present_for_balance(bar, reader, tmp_path / "new band")
-    paid = pay(reader, "payout")
+    paid = pay(reader, f"payout override {pin}")
     assert (paid["amount_minor"], paid["balance_minor"]) == (1750, 0)
     second.kill()
     bar.present(band)
@@ -77,14 +80,15 @@ def test_reissue_deducts_an_unreplicated_purchase_after_a_restart(tmp_path: Path
     till.remove_wristband()
     assert offline.tap("sale 15", "guest")["balance_minor"] == 3500
 
-    assert till.request(f"reissue {number}")["amount_minor"] == 5000, "the till knows no better yet"
+    reissue = f"reissue {number} override {manager_pin(office)}"
+    assert till.request(reissue)["amount_minor"] == 5000, "the till knows no better yet"
     till.present("guest")
     assert till.program.until("red")["reason"] == "used_since"
     till.remove_wristband()
     till.program.kill()
     till.start()
-    assert till.tap(f"reissue {number}", "new")["balance_minor"] == 3500
-    assert "has already been moved" in till.request(f"reissue {number}")["staff"]
+    assert till.tap(reissue, "new")["balance_minor"] == 3500
+    assert "has already been moved" in till.request(reissue)["staff"]
 
 
 @pytest.mark.full

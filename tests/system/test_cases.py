@@ -87,7 +87,10 @@ def test_unblocked_wristband_pays_and_credited_guest_is_paid(tmp_path, stack):
         TAPMESH, "cases", "resolve", number, "credit", "--keep", "Bar A", *network
     )
     eventually(lambda: "credited" in resolutions(bar.directory))
-    assert bar.tap(f"reissue {number}", "new")["balance_minor"] == 4800
+    bar.present("second")
+    bar.program.until("objection")
+    bar.remove_wristband()
+    assert bar.replace(f"reissue {number}", "new")["balance_minor"] == 4800
 
     eventually(lambda: 4800 in [wristband["left_minor"] for wristband in ledger_report(ledger)["left"]])
     accounts = ledger_report(ledger)["accounts"]

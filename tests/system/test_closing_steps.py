@@ -10,6 +10,7 @@ from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.service.night import open_holdings
 from tests.support.backups import confirm_sheet_in_browser
 from tests.support.browser.office import RESULT, link_to, open_office_user
+from tests.support.manager_pin import manager_pin
 from tests.support.processes.commands import GATEWAY, TAPMESH
 from tests.support.processes.deployment import HOST, LOCAL_OPTIONS, Reader, create_office, enrol, peer_option, stop
 from tests.support.processes.payouts import execute
@@ -73,7 +74,9 @@ class Event:
 
     def replace(self, guest):
         (self.directory / guest).rename(self.directory / "finder")
-        self.numbers[guest] = self.tap(self.till, f"reissue {self.numbers[guest]}", guest)
+        self.numbers[guest] = self.tap(
+            self.till, f"reissue {self.numbers[guest]} override {manager_pin(self.venue)}", guest
+        )
 
 
 def run_the_night(event):

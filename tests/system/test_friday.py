@@ -137,7 +137,8 @@ class Friday:
         blocked = self.till.pay("payout", "anna")
         assert (blocked["event"], blocked["reason"]) == ("red", "held")
         foreign = 1 + [side[0]["at"] for side in blocked["sides"]].index("Bar B")
-        moved = self.till.pay(f"reissue {blocked['wristband']} not {foreign}", "anna again")
+        moved = self.till.replace(f"reissue {blocked['wristband']} not {foreign}", "anna again")
+        self.till.approved.append(moved)
         assert moved["balance_minor"] == 4050, "what the copy bought is not taken from her"
 
     def spend_forged_balance(self) -> int:

@@ -10,6 +10,7 @@ from mesh.payments.service.status_socket import connect_status
 from mesh.shell.net.network import Endpoint
 from tests.support.deadline import DEADLINE_S
 from tests.support.hardware.wristbands import until_gone
+from tests.support.manager_pin import manager_pin
 from tests.support.office import OfficeBrowser, running_office
 from tests.support.processes.commands import READER, SETTLEMENT, TAPMESH, WRISTBAND
 from tests.support.processes.deployment import HOST, Reader, create_office, enrol, port_of, start_settlement
@@ -112,7 +113,7 @@ def test_office_settles_for_a_bar_while_no_gateway_runs(tmp_path):
         eventually(lambda: is_settled(bar))
 
 
-def test_metered_till_does_not_reissue_what_was_spent_at_another_site(tmp_path):
+def test_metered_till_reissues_what_is_left_after_a_sale_at_another_site(tmp_path):
     office = create_office(tmp_path / "office")
     with ExitStack() as stack:
         service = stack.enter_context(start_settlement(enrol(office, "ledger", "settlement")))
@@ -126,8 +127,8 @@ def test_metered_till_does_not_reissue_what_was_spent_at_another_site(tmp_path):
         eventually(lambda: is_settled(till) and is_settled(bar))
         (tmp_path / "band").unlink()
         run_ok(WRISTBAND, "new", tmp_path / "band")
-        outcome = till.tap(f"reissue {lost}")
-        assert (outcome["event"], outcome["reason"]) == ("red", "not_in_the_books")
+        outcome = till.tap(f"reissue {lost} override {manager_pin(office)}")
+        assert (outcome["event"], outcome["amount_minor"]) == ("green", 1000)
 
 
 def test_metered_zone_needs_no_courier_for_a_replaced_or_copied_wristband(tmp_path):
@@ -152,7 +153,7 @@ def test_metered_zone_needs_no_courier_for_a_replaced_or_copied_wristband(tmp_pa
         bar.program.kill()
 
         lost = till.tap("topup 50", "lost")["card"]
-        assert till.tap(f"reissue {lost}", "new")["event"] == "green"
+        assert till.tap(f"reissue {lost} override {manager_pin(office)}", "new")["event"] == "green"
         assert till.tap("topup 50", "original")["event"] == "green"
         shutil.copy(tmp_path / "original", tmp_path / "copy")
         assert till.tap("sale 5", "original")["event"] == truck.tap("sale 5", "copy")["event"] == "green"

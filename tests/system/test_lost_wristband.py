@@ -11,9 +11,10 @@ from mesh.shell.net.network import Endpoint
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.inspected_screen import Gallery, InspectedScreen
 from tests.support.browser.touch_screen import Fingers
+from tests.support.manager_pin import manager_pin
 from tests.support.office import running_office
-from tests.support.processes.commands import TAPMESH, VENUE
-from tests.support.processes.deployment import Reader, create_office, enrol, stop
+from tests.support.processes.commands import TAPMESH
+from tests.support.processes.deployment import Reader, create_office, enrol, ledger_report, start_settlement, stop
 from tests.support.processes.programs import eventually, run_ok
 from tests.support.wording import Button, Headline
 
@@ -40,24 +41,33 @@ def test_block_survives_a_restart_and_the_owner_gets_a_replacement(tmp_path, sta
     browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), Gallery(None))
     Fingers(staff.page).touch(Button.MORE, Button.WRISTBANDS, "Replace wristband", *number.replace("-", ""), "OK")
-    staff.reads("Replacement PIN from the help desk")
-    Fingers(staff.page).touch(*pin, "OK")
+    staff.reads("Reported lost: manager's PIN")  # The help desk's does not stand in for the ledger.
+    Fingers(staff.page).touch(*manager_pin(office), "OK")
     staff.sees("plain", Headline.BALANCE_TRANSFER)
     till.present("replacement")
     assert till.program.until("green")["balance_minor"] == 2000
 
 
-def test_replacement_pin_does_not_avoid_a_required_access_code(tmp_path, stack):
+def test_help_desks_pin_replaces_a_blocked_wristband_with_the_ledgers_approval(tmp_path, stack, require_program):
     office = create_office(tmp_path / "event")
-    (manager_pin,) = re.findall(r"its code: (\d{8})", run_ok(VENUE, "edit", "--venue", office, "--reissue-code"))
+    service = stack.enter_context(start_settlement(enrol(office, "Ledger", "settlement")))
     till = Reader(enrol(office, "Entrance", "till"), stack)
-    till.start()
+    till.start("--screen=0", f"--upstream={service.until('ready')['address']}")
     top_up = till.tap("topup 20")
     number = top_up["wristband"]
+    eventually(lambda: ledger_report(office.with_name("ledger"))["left"])
+    browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
+    staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), Gallery(None))
+    Fingers(staff.page).touch(Button.MORE, Button.WRISTBANDS, "Replace wristband", *number.replace("-", ""), "OK")
+    staff.reads("Ask the guest for proof")
+
     network = ("--no-mdns", "--interface=127.0.0.1", f"--peer=127.0.0.1:{till.program.first('ready')['port']}")
     run_ok(TAPMESH, "cases", "block", number, "--venue", office, *network)
-    assert "was reported lost" in till.request(f"reissue {number}", "refused")["reason"]
     views = trio.run(lambda: load_office(office, read_only=True)).views
     pin = describe_block(views, bytes.fromhex(top_up["card"]))["pin"]
-    assert "wrong manager's PIN" in till.request(f"reissue {number} override {pin}", "refused")["reason"]
-    assert till.tap(f"reissue {number} override {manager_pin}", "replacement")["balance_minor"] == 2000
+    Fingers(staff.page).touch("Old wristband was just tapped")
+    staff.reads("Replacement PIN from the help desk")
+    Fingers(staff.page).touch(*pin, "OK")
+    staff.sees("plain", Headline.BALANCE_TRANSFER)
+    till.present("replacement")
+    assert till.program.until("green")["balance_minor"] == 2000

@@ -15,6 +15,7 @@ from mesh.payments.views.wristbands.number import find_wristband
 from tests.support import ticket_shop
 from tests.support.backups import key_end, recovery_key
 from tests.support.couriers.site import Phone, Place
+from tests.support.manager_pin import manager_pin
 from tests.support.night.commands import night
 from tests.support.office import running_office
 from tests.support.processes.commands import GATEWAY, TAPMESH
@@ -209,7 +210,9 @@ def first_night(event):
     event.sell(field, "bob", 12_00)
     (event.directory / "bob").unlink()
     event.numbers["lost"] = event.numbers["bob"]
-    event.numbers["bob"] = event.tap(till, f"reissue {event.numbers['lost']}", "bob")
+    event.numbers["bob"] = event.tap(
+        till, f"reissue {event.numbers['lost']} override {manager_pin(event.office)}", "bob"
+    )
 
     till.present("deb", "--tear-after", "24")
     till.program.type("topup 20.00")

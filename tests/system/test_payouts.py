@@ -8,6 +8,7 @@ import pytest
 
 from mesh.bench.festival.payouts import measure_payouts
 from mesh.payments.service.night import open_holdings
+from tests.support.manager_pin import manager_pin
 from tests.support.night.commands import night
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import (
@@ -47,7 +48,8 @@ def trade(festival):
     bar.start()
     for reader in (till, bar):
         reader.request("open", "opened")
-    numbers["bob's lost"], numbers["bob"] = numbers["bob"], tap(till, f"reissue {numbers['bob']}", "bob's new")
+    reissue = f"reissue {numbers['bob']} override {manager_pin(festival.office)}"
+    numbers["bob's lost"], numbers["bob"] = numbers["bob"], tap(till, reissue, "bob's new")
     tap(till, "sale 4.50", "bob's new")
     tap(bar, "topup 7.00", "ann")
     tap(bar, "sale 2.00", "deb")

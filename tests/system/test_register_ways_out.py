@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.inspected_screen import Gallery, InspectedScreen
+from tests.support.manager_pin import manager_pin
 from tests.support.processes.commands import CATALOGUE, TAPMESH
 from tests.support.processes.deployment import Reader, create_office, enrol, peer_option, publish_list
 from tests.support.processes.panel_clock import expire_panels, hold_panels
@@ -126,7 +127,7 @@ def test_receipts_show_what_is_left_and_belong_to_the_last_guest(staff):
     assert "Refund the rest−9.00" in staff.text(".keys") and "Fries" not in staff.text(".keys")
     staff.touch(Button.BACK, Button.BACK, Button.BACK)
 
-    staff.bar.tap("payout")
+    staff.bar.tap(f"payout override {manager_pin(tmp_path / 'event')}")
     staff.is_ready()
     staff.reads("Last: PAID OUT")
     assert not staff.offers("Receipt")

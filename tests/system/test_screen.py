@@ -24,6 +24,7 @@ from tests.support.browser.touch_screen import Fingers
 from tests.support.deadline import DEADLINE_S
 from tests.support.devices.stored_logs import inspect_directory
 from tests.support.hardware.wristbands import until_gone
+from tests.support.manager_pin import manager_pin
 from tests.support.network.http_clients import Socket
 from tests.support.paths import TREE
 from tests.support.processes.commands import CATALOGUE, NODE, READER, STAFF, STOCK, WRISTBAND
@@ -280,6 +281,10 @@ def test_page_offers_every_wristband_operation(
             staff.touch(Button.MORE, Button.WRISTBANDS, what)
             staff.type(typed)
 
+        def enter_pin() -> None:
+            staff.reads("Manager's PIN")
+            staff.touch(*manager_pin(device.parent / "event"), "OK")
+
         staff.sees("plain", Headline.READY)
         wristbands("New wristband")
         staff.touch("OK")
@@ -309,11 +314,14 @@ def test_page_offers_every_wristband_operation(
         assert staff.text(".typed") == number
         field.end()
         staff.touch("OK")
+        enter_pin()
         staff.sees("plain", Headline.BALANCE_TRANSFER)
         field.present("new band")
         staff.sees("green", "READY TO USE")
         field.present_again(selling, staff, "new band")
         wristbands("Payout")
+        staff.sees("red", Headline.DECLINED)
+        enter_pin()
         staff.sees("green", "PAID OUT")
         assert staff.text(".guest .sum") == "21.50"
 

@@ -32,6 +32,7 @@ from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
 from mesh.office.bars import place_new_register
 from mesh.office.devices import DEVICE_KINDS
 from mesh.office.manager import manager_holdings
+from mesh.office.manager_pin import read_pin
 from mesh.office.rules_preview import preview_rules
 from mesh.office.settings import SettingsChange, change_settings, create_event
 from mesh.office.venue import build_bootstrap, enrol, enrol_locally, read_config, repeat_response
@@ -101,6 +102,7 @@ def init(
     echo(f"Per-tap cap: {config.currency.format(config.per_tap_cap_minor)}. Zones: {', '.join(sorted(config.zones))}.")
     echo_lines(optional_setting_lines(config))
     echo_lines(chip_limit_lines(config))
+    echo("Offline tills ask for the manager's PIN, which 'tapmesh venue pin' shows.")
     echo(f"Next: tapmesh venue enrol 'Bar A' --kind bar --venue {directory} --device ./bar-a")
 
 
@@ -248,12 +250,7 @@ def starter_command(venue: Path, out: Path) -> None:
 )
 @click.option("--yes", is_flag=True, help="Switch the rules even if a guest may be paid twice.")
 @setting_options(*settings_in("services"))
-@click.option(
-    "--reissue-code/--no-reissue-code",
-    default=None,
-    help="Ask for a wristband's access code before replacing it (recommended). Each use prints a new PIN with which "
-    "a manager can override that.",
-)
+@click.option("--new-pin", "--reissue-code", is_flag=True, help="Replace the manager's PIN, and print the new one.")
 @setting_options(*settings_in("seller"))
 def edit(venue: Path, *, yes: bool, **options: Any) -> None:
     """Change the venue configuration.
@@ -272,8 +269,29 @@ def edit(venue: Path, *, yes: bool, **options: Any) -> None:
         echo_lines(["", *result.notes])
     if warning := trio.run(check_ledger_address, venue, typed["ledger"]):
         echo_lines(["", f"WARNING: {warning} before you publish it."])
-    if pin := result.pin:
-        echo_lines(["", f"Manager's PIN, to replace a wristband without its code: {pin}. It is shown only once."])
+    if options["new_pin"]:
+        echo_lines(["", _describe_pin(venue)])
+
+
+@venue.command("pin")
+@venue_option
+def pin_command(venue: Path) -> None:
+    """Show the manager's PIN.
+
+    A till asks for it to pay out or replace a wristband while it is offline, or to replace one without proof.
+    """
+    trio.run(build_bootstrap, venue)  # An upgraded event gets its PIN.
+    echo(_describe_pin(venue))
+
+
+def _describe_pin(venue: Path) -> str:
+    config = read_config(venue)
+    if (pin := read_pin(venue, config)) is None:
+        reason = (
+            "an earlier release created this PIN, so it cannot be shown" if config.override_pin else "there is no PIN"
+        )
+        raise LocalError(f"{reason}. Create one with 'tapmesh venue edit --new-pin'")
+    return f"Manager's PIN, to pay out offline or to replace a wristband without its code: {pin}"
 
 
 @venue.command()

@@ -187,12 +187,6 @@ def change_zones(form: Submission) -> Done:
     return _apply(form, change, f"Saved the zone {zone}{interval}.")
 
 
-@routes.action("/settings/reissue", "Saving the settings")
-def change_reissue_code(form: Submission) -> Done:
-    proof = "its access code, or the manager's new PIN" if form.flag("on") else "no access code"
-    return _apply(form, SettingsChange(reissue_code=form.flag("on")), f"To replace a wristband, guests need {proof}.")
-
-
 @routes.action("/settings/rules", "Switching the accounting rules")
 def upgrade_rules(form: Submission) -> Done:
     return _apply(form, SettingsChange(newest_rules=True), "All devices get the newest accounting rules.")
@@ -211,8 +205,6 @@ def _apply(form: Submission, change: SettingsChange, summary: str) -> Done:
     result = trio.run(change_settings, form.venue, change)
     lines = [summary, _SENDING] if result.has_changed else ["The settings are unchanged."]
     lines += result.notes
-    if result.pin:
-        lines.append(f"Manager's PIN, to replace a wristband without its code: {result.pin}. Write it down now.")
     if "vat_number" in change.typed and (warning := vat_number_warning(result.config.vat_number)):
         lines.append(warning)
     if warning := missing_seller_warning(result.config):

@@ -20,7 +20,7 @@ FIELD_OPTIONS: Final = {
     **LIMIT_NAMES,
     "card_mac_key": "--allow-ntag",
     "keyed_wristbands": "'venue keys on'",
-    "override_pin": "--reissue-code",
+    "override_pin": "--new-pin",
     "keyed_only": "'venue keys on --keyed-only'",
     "keyed_in_bulk": "'venue keys on --personalise office'",
     "unchecked_return_nights": "the night from which deposit returns are checked",

@@ -45,6 +45,7 @@ _KIND_NAMES: Final[dict[int, str]] = {
     Kind.RECEIPT: "acknowledgement",
     Kind.ACK_BATCH: "acknowledgement batch",
     Kind.REISSUE_OVERRIDE: "approval of a replacement",
+    Kind.OVERRIDE: "use of the manager's PIN",
     Kind.SALE: "receipt",
     Kind.TILL: "drawer or sign-in",
     Kind.VENUE_CHANGE: "configuration change",

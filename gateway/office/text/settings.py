@@ -92,8 +92,6 @@ def optional_setting_lines(config: VenueConfig) -> Iterator[str]:
             yield setting.row.format(label=setting.label, value=format_value(setting, config))
     if config.chip_key_ids is not None:
         yield f"Keyed wristbands: {describe_setting(KeySettings.of(config))}"
-    if config.reissue_needs_code:
-        yield "Replacing a wristband needs its access code, or the manager's PIN"
     if lines := list(seller_lines(config)):
         yield "Seller details on receipts:"
         yield from (f"  {line}" for line in lines)

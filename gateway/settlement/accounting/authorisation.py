@@ -15,7 +15,8 @@
 A record that was aborted, or that a manager's adjustment has settled, counts as written by a valid tap. After a payment
 by hand or an expiry, a check that would be undecided allows nothing, so that no till falls back on the record.
 
-A reissue is always ALLOWED up to the unreserved balance, because it is the remedy for the other verdicts.
+A reissue is always ALLOWED up to the unreserved balance, because it is the remedy for the other verdicts. It is allowed
+nothing if its till does not know of another one.
 
 Missing information causes no refusal, except after a payment by hand or an expiry. The decision depends only on the
 ledger's contents, so it is repeatable.
@@ -164,8 +165,10 @@ def _allow_unreserved(balance_minor: int, reserved_minor: int, *, cap_minor: int
     return CheckDecision(CheckVerdict.ALLOWED, max(0, min(unreserved_minor, cap_minor)))
 
 
-def decide_reissue(cards: Wristbands, card: bytes, reserved_minor: int) -> CheckDecision:
+def decide_reissue(cards: Wristbands, card: bytes, reserved_minor: int, *, is_rival: bool = False) -> CheckDecision:
     """Decide how much of an account a till may move to a new wristband (spec/money.md, "Balances")."""
+    if is_rival:  # Two reissues that do not know of each other block both new wristbands.
+        return _NOTHING_ALLOWED
     movable_minor = account_statement(cards, card, ()).movable_minor
     return _allow_unreserved(movable_minor, reserved_minor, cap_minor=AMOUNT_MINOR_MAX)
 

@@ -32,7 +32,7 @@ from mesh.limits import CHECKS_PER_DEVICE_MAX, CHECKS_PER_LOG_MAX
 from mesh.payments.entries.approval_release import APPROVAL_RELEASE
 from mesh.payments.entries.definition import InvalidEntry
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
-from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.payments.formats.approval import Approval, parse_approval
 from mesh.payments.formats.online_check import (
     WHOLE_WRISTBAND,
@@ -45,6 +45,7 @@ from mesh.payments.views.settlement.approvals import is_used
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.record_checks import outdated_verdict
+from mesh.payments.views.wristbands.reissues import outgoing_reissues, record_after_reissue
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
@@ -190,7 +191,8 @@ class OnlineCheckTable:
                 continue
             decision: CheckDecision | None
             if row.approval is not None and row.approval.is_reissue:
-                decision = decide_reissue(cards, wristband, reserved_minor)
+                is_rival = self._is_rival_reissue(row.approval, account, transactions)
+                decision = decide_reissue(cards, wristband, reserved_minor, is_rival=is_rival)
             else:
                 is_record_aborted = is_aborted(row.record_hash[:HASH_PREFIX_BYTES])
                 outdated = self._outdated_verdict(row, account, cards, is_aborted=is_record_aborted)
@@ -207,6 +209,17 @@ class OnlineCheckTable:
             if decision is not None and _needs_update(row, decision):
                 decided = self._decide(row, decision)
                 reserved_minor += self._reserved_minor(decided, transactions)
+
+    def _is_rival_reissue(
+        self, approval: Approval, account: WristbandAccount, transactions: Sequence[Transaction]
+    ) -> bool:
+        """Return True if another reissue is approved, or was made without the knowledge of the till that asks."""
+        for row in self._by_wristband[approval.card].values():
+            if row.approval is not None and row.approval.is_reissue and self._reserved_minor(row, transactions):
+                return True
+        moves = outgoing_reissues(account)
+        left = {record_hash(record_after_reissue(self._logs.tap(move).about))[:HASH_PREFIX_BYTES] for move in moves}
+        return bool(moves) and approval.record not in left.difference(move.consumed for move in moves)
 
     def _outdated_verdict(
         self, row: CheckRow, account: WristbandAccount, cards: Wristbands, *, is_aborted: bool

@@ -4,7 +4,7 @@
 
     body = [wristband(8), amount_minor, cashier]
 
-It is committed before the reissue is armed, so it also exists if that was cancelled. No balance depends on it.
+Only earlier releases write it, before the reissue is armed. :mod:`mesh.payments.entries.override` has taken its place.
 """
 
 from dataclasses import dataclass

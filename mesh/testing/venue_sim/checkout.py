@@ -118,7 +118,11 @@ class SimCheckout:
     def ring_up(self, operation: Operation, amount_minor: int, about: bytes = b"") -> bytes:
         """Start a wristband order and return its tap id."""
         nonce = self._rng.randbytes(NONCE_BYTES)
-        order = NewOrder(operation, amount_minor, about).to_basket(nonce, self._process.wall_ms())
+        # A manager is always at hand, whose PIN counts only if the ledger cannot answer.
+        has_pin = operation in {Operation.PAYOUT, Operation.REISSUE}
+        order = NewOrder(operation, amount_minor, about, is_overridden=has_pin).to_basket(
+            nonce, self._process.wall_ms()
+        )
         self._post(events.Arm(order))
         return order.tap_id
 

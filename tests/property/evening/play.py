@@ -19,6 +19,7 @@ from tests.property.evening.visit import Visit
 from tests.simulators.shell.checkout import EmulatedWristband
 from tests.support.choices import RandomChoices, ScriptedChoices
 from tests.support.determinism import run_deterministically
+from tests.support.manager_pin import PIN
 
 WRISTBANDS = 4
 GOODS = [product for product in PRODUCTS if product.number < CUP]
@@ -172,7 +173,7 @@ class Evening:
         await self._serve_at_till(station, f"topup {typed(amount)}", "top_ups", wristband)
 
     async def pay_out(self, station):
-        await self._serve_at_till(station, "payout", "payouts")
+        await self._serve_at_till(station, f"payout override {PIN}", "payouts")
 
     async def credit(self, station):
         reason = self._choices.pick("reason", ["", "goodwill", "overcharged"])

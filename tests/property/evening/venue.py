@@ -29,6 +29,7 @@ from reader.program.equipment import EquipmentOptions
 from tests.simulators.shell.checkout import CheckoutHardware
 from tests.simulators.shell.machine import SimMachine
 from tests.simulators.shell.transport import MemoryNetwork, MemoryTransport
+from tests.support.manager_pin import STORED_PIN
 from tests.support.rules import make_config
 
 CUP, GLASS = 7, 8
@@ -58,6 +59,7 @@ CONFIG = make_config(
     event=b"2031",
     limits=ConfiguredLimits(UNLIMITED, 200, 200, top_up_cap_minor=UNLIMITED, payout_cap_minor=UNLIMITED),
     card_mac_key=VOUCHER_KEY,
+    override_pin=STORED_PIN,
 )
 OPENING_MS = 1_940_860_800_000
 """2031-07-03 16:00 UTC."""

@@ -112,6 +112,15 @@ class Reader:
         self.remove_wristband()
         return self.present(image, *options)
 
+    def replace(self, command: str, image: str | Path) -> Line:
+        """Like :meth:`tap`, but type the command first: the old wristband must be the last that the till has seen."""
+        armed = self.request(command, "amber", "refused")
+        assert armed["event"] == "amber", armed
+        self.present(image)
+        outcome = self.program.until("green", "red")
+        self.remove_wristband()
+        return outcome
+
     def tap(self, order: str, image: str | Path = "band", events: tuple[str, ...] = ("green", "red")) -> Line:
         """Present a wristband for one order, remove it, and return the outcome."""
         self.present(image)

@@ -18,18 +18,20 @@ from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import encode_batch, parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.revocation import parse_revocation
+from mesh.payments.device.connection import Connection
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.acknowledgement_batch import sign_acknowledgement_batch
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.device_views import DeviceViews
 from reader.orders.intent import SalesState
 from reader.tap.checkout import Checkout
-from reader.tap.events import TapNotice
+from reader.tap.events import Arm, TapNotice
 from reader.tap.phases import Armed
 from reader.tap.ports import ReaderIdentity
 from reader.tap.venue_views import VenueViews
+from reader.wristbands.offline_limits import Doubt
 from tests.support.factory import LogWriter
-from tests.support.register.checkout import Counter, World, greens, notices
+from tests.support.register.checkout import Counter, World, greens, notices, reds
 from tests.support.rules import config_log
 from tests.support.settlement.standings import Publisher, standings_logs
 from tests.support.settlement.stores import SqliteLedgers
@@ -152,7 +154,10 @@ class Site:
 class Reader(Counter):
     """A reader that is also a till, unless it is given its roles."""
 
-    is_metered = False
+    is_metered = is_stall = False
+    connection = Connection.ONLINE
+    has_manager = True
+    """True if a manager enters the PIN when the till asks for it."""
 
     def __init__(self, site, name, *roles):
         device = site.world.device(name, *(roles or (Role.READER, Role.TILL)))
@@ -163,7 +168,15 @@ class Reader(Counter):
 
     def restart(self, last_sale=None):
         views = self.replica.views
-        venue = VenueViews(views, bytes.hex, lambda: self.now_us, lambda: self.is_online, is_metered=self.is_metered)
+        venue = VenueViews(
+            views,
+            bytes.hex,
+            lambda: self.now_us,
+            lambda: self.is_online,
+            is_metered=self.is_metered,
+            is_stall=self.is_stall,
+            connection=lambda: self.connection,
+        )
         venue.terms, venue.keys_by_id = lambda: self.world.terms, self.world.keys_by_id
         identity = ReaderIdentity(self.signer.certificate, self.signer, views.trust)
         sales = SalesState(last_sale=last_sale, partial=self.half, approvals=views.approvals.own_outstanding())
@@ -186,16 +199,25 @@ class Reader(Counter):
     def perform(self, chip, operation, amount_minor=0, about=b""):
         """Serve a guest who waits for an online check. Return the amount of the tap, or 0 if it was declined."""
         self.ring(operation, amount_minor, about)
+        screens = self._serve(chip)
+        if self.has_manager and (asked := [red for red in reds(screens) if red.refusal.cause is Doubt.UNAPPROVED]):
+            self.happens(Arm(replace(asked[0].basket, is_overridden=True)))
+            screens = self._serve(chip)
+        return sum(green.intent.amount_minor for green in greens(screens))
+
+    def _serve(self, chip):
         screens = self.hold(chip)
         if TapNotice.BALANCE_SYNCED in notices(screens):
             screens = self.hold(chip)
-        if TapNotice.CHECK_NEEDED in notices(screens):
+        for _ in range(2):  # A replacement whose amount falls is checked again.
+            if TapNotice.CHECK_NEEDED not in notices(screens):
+                break
             self.site.sync(self)
             self.wait(1)
             screens = self.hold(chip)
         if isinstance(self.machine.phase, Armed):
             self.cancel()
-        return sum(green.intent.amount_minor for green in greens(screens))
+        return screens
 
     def pay(self, chip, amount_minor):
         return self.perform(chip, Operation.SALE, amount_minor)

@@ -81,10 +81,6 @@ class VenueConfig(OptionalFields, _BaseConfig):
         return self.card_key_id is not None
 
     @property
-    def reissue_needs_code(self) -> bool:
-        return bool(self.override_pin)
-
-    @property
     def large_top_up_minor(self) -> int:
         """The amount above which a register's page asks staff to confirm a top-up."""
         return 2 * self.per_tap_cap_minor if self.confirm_top_up_minor is None else self.confirm_top_up_minor

@@ -142,7 +142,7 @@ class OptionalFields:
         ),
     ] = None
     override_pin: Annotated[bytes | None, _STORED_PIN] = None
-    """See :mod:`mesh.payments.views.config.override_pin`. None or empty unless a reissue needs an access code."""
+    """See :mod:`mesh.payments.views.config.override_pin`. None or empty if there is no manager's PIN."""
     chip_key_ids: Annotated[bytes | None, binary(len(KEY_NUMBERS) * KEY_ID_BYTES)] = None
     keyed_wristbands: Annotated[int | None, integer(0, 1)] = None
     keyed_only: Annotated[int | None, integer(0, 1)] = None

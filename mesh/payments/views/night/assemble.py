@@ -21,10 +21,10 @@ from mesh.payments.views.night.list_conflicts import list_conflict_problems
 from mesh.payments.views.night.metered_site import find_unknown_registers
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.night.overrides import override_problems
 from mesh.payments.views.night.phase import NightTiming
 from mesh.payments.views.night.presence import presence_section
 from mesh.payments.views.night.presence_problems import STALE_CODES, presence_problems
-from mesh.payments.views.night.reissue_overrides import reissue_override_problems
 from mesh.payments.views.night.releases import release_problems
 from mesh.payments.views.night.remedies import Remedies
 from mesh.payments.views.night.report import (
@@ -130,7 +130,7 @@ class NightReporter:
             *retired_ledger_problems(holdings.views, self._remedies),
             *(problem for problem in money.problems if not (is_routine_gap and problem.code == "missing_taps")),
             *card_refund_problems(holdings.views, wording),
-            *reissue_override_problems(holdings, nights, number, wording),
+            *override_problems(holdings, nights, number, wording),
             *backend_problems(self._backends.rows(()), wording, is_complete=is_complete),
             *release_problems(holdings, presence),
             *large_giveaways,

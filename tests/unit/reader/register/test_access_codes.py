@@ -1,6 +1,5 @@
-"""Who gets to see an access code, and what a replacement needs if the venue requires one."""
+"""Who gets to see an access code, and what a replacement needs as proof."""
 
-import random
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
@@ -8,27 +7,31 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.errors import LocalError
+from mesh.payments.entries.wristband_block import WristbandBlock
 from mesh.payments.formats.access_code import access_code, derive_access_key
 from mesh.payments.running.device import open_device
 from mesh.payments.views.config.automerge_document import make_initial_change
-from mesh.payments.views.config.override_pin import new_override_pin
+from mesh.payments.views.config.override_pin import replacement_pin
 from mesh.payments.views.wristbands.number import wristband_number
+from reader.orders.intent import Basket
 from reader.orders.operations import BALANCE_SYNC, OPERATIONS
 from reader.register.access_codes import guest_link_panel, show_access_code
+from reader.register.permissions import PinNeeded
 from reader.register.reissue import parse_account_command
 from reader.tap.events import Balance, Red
 from reader.wristbands.authorisation import DeclineReason, TapRefusal
+from reader.wristbands.offline_limits import Doubt
 from reader.wristbands.statement import MiniStatement
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.manager_pin import PIN, STORED_PIN
 from tests.support.rules import make_config
 
 MAC_KEY, PAGE = b"m" * 16, "https://example.org/"
-PIN, STORED_PIN = new_override_pin(random.Random(1).randbytes)
 
 
 @asynccontextmanager
-async def open_till(directory, card_key_id=bytes(16), override_pin=STORED_PIN, **more):
+async def open_till(directory, card_key_id=bytes(16), override_pin=STORED_PIN, *, is_blocked=False, **more):
     """Yield a till, a wristband with 20.00, and its access code."""
     venue = Venue()
     till, office = venue.device("Entrance", Role.TILL), LogWriter(venue.device("Office", Role.MANAGER), Lane.CONTROL)
@@ -37,6 +40,8 @@ async def open_till(directory, card_key_id=bytes(16), override_pin=STORED_PIN, *
     office.append(Kind.VENUE_CHANGE, make_initial_change(office.log_id, fields))
     other, band = LogWriter(venue.device("Gate", Role.TILL)), Wristband(venue, 1)
     band.issue(other, 2000)
+    if is_blocked:
+        office.append(Kind.WRISTBAND_BLOCK, WristbandBlock(band.card, 1).encode())
     store_logs(till.write_directory(directory / "till"), office, other)
     async with open_device(directory / "till") as device:
         device.views.card_mac_key = lambda config: MAC_KEY
@@ -62,12 +67,66 @@ async def test_only_a_valid_wristband_that_was_just_tapped_shows_its_code(tmp_pa
             show_access_code(device, balance_of(band))
 
 
-async def test_older_event_has_no_codes_and_replaces_by_number(tmp_path):
-    async with open_till(tmp_path, None, None) as (device, band, _code):
+async def test_event_without_codes_replaces_with_the_chip_or_the_pin(tmp_path):
+    async with open_till(tmp_path, None) as (device, band, code):
         with pytest.raises(LocalError, match="this event has no access codes"):
             show_access_code(device, balance_of(band))
-        order = await parse_account_command(f"reissue {wristband_number(band.card)}", device, None)
-        assert order.amount_minor == 2000
+        reissue = f"reissue {wristband_number(band.card)}"
+        for line, reason in ((reissue, "ask the guest"), (f"{reissue} code {code}", "no access codes")):
+            with pytest.raises(LocalError, match=reason):
+                await parse_account_command(line, device, None)
+        assert (await parse_account_command(reissue, device, balance_of(band))).amount_minor == 2000
+        assert (await parse_account_command(f"{reissue} override {PIN}", device, None)).amount_minor == 2000
+
+
+async def test_only_the_chip_that_was_just_presented_is_proof(tmp_path):
+    def declined(reason):
+        return Red(band.card, None, TapRefusal(reason, ""))
+
+    async with open_till(tmp_path) as (device, band, _code):
+        reissue = f"reissue {wristband_number(band.card)}"
+        for last in (balance_of(band), declined(DeclineReason.UNREADABLE)):
+            assert not (await parse_account_command(reissue, device, last)).is_overridden
+            assert not (await parse_account_command(f"{reissue} override {PIN}", device, last)).lacks_proof
+            with pytest.raises(PinNeeded, match="ask the guest for proof"):
+                await parse_account_command(reissue, device, last, has_left=True)
+        for last in (
+            Balance(bytes(8), 1, 5),
+            *map(declined, (DeclineReason.NOT_ENOUGH_BALANCE, DeclineReason.REPLACED)),
+        ):
+            with pytest.raises(PinNeeded, match="ask the guest for proof"):
+                await parse_account_command(reissue, device, last, lambda card: [band.sealed])
+
+
+async def test_blocked_wristband_accepts_either_pin_and_nothing_else(tmp_path):
+    async with open_till(tmp_path, is_blocked=True) as (device, band, code):
+        reissue, from_desk = f"reissue {wristband_number(band.card)}", replacement_pin(bytes(16), band.card, 1)
+        for words, reason in (("", "reported lost"), (f"code {code}", "reported lost"), ("override 1", "wrong")):
+            with pytest.raises(LocalError, match=reason):
+                await parse_account_command(f"{reissue} {words}", device, balance_of(band))
+        for pin in (from_desk, PIN):
+            order = await parse_account_command(f"{reissue} override {pin}", device, None)
+            assert order.is_owner_confirmed and order.is_overridden == order.lacks_proof == (pin == PIN)
+        with pytest.raises(PinNeeded, match="this till is offline"):
+            await parse_account_command(f"{reissue} override {from_desk}", device, None, is_offline=True)
+
+
+async def test_offline_till_asks_for_the_managers_pin_before_it_records_a_dispute(tmp_path):
+    async with open_till(tmp_path) as (device, band, code):
+        reissue = f"reissue {wristband_number(band.card)} not 1"
+        with pytest.raises(PinNeeded, match="this till is offline") as refusal:
+            await parse_account_command(f"{reissue} code {code}", device, balance_of(band), is_offline=True)
+        assert refusal.value.verb == f"{reissue} override"
+
+
+async def test_pin_after_an_unanswered_check_does_not_count_as_the_proof(tmp_path):
+    async with open_till(tmp_path) as (device, band, _code):
+        basket = Basket(Operation.REISSUE, 2000, bytes(16), band.record.encode())
+        red = Red(bytes(8), basket, TapRefusal(DeclineReason.CHECK_UNANSWERED, "", cause=Doubt.UNAPPROVED))
+        reissue = f"reissue {wristband_number(band.card)}"
+        assert not (await parse_account_command(f"{reissue} override {PIN}", device, red, has_left=True)).lacks_proof
+        with pytest.raises(PinNeeded):
+            await parse_account_command(reissue, device, red)
 
 
 async def test_only_the_managers_pin_overrides_an_order(tmp_path):
@@ -82,13 +141,13 @@ async def test_only_the_managers_pin_overrides_an_order(tmp_path):
 
 async def test_event_without_a_pin_has_no_override(tmp_path):
     async with open_till(tmp_path, override_pin=None) as (device, _band, _code):
-        with pytest.raises(LocalError, match="has no manager's PIN"):
+        with pytest.raises(LocalError, match="has no manager's PIN yet"):
             await parse_account_command(f"payout override {PIN}", device, None)
 
 
-async def test_replacement_needs_the_code_or_a_recorded_override(tmp_path):
+async def test_replacement_needs_more_than_the_number(tmp_path):
     async with open_till(tmp_path) as (device, band, code):
-        number, overrides = wristband_number(band.card), device.views.reissue_overrides
+        number = wristband_number(band.card)
         for words, reason in (
             ("", "ask the guest"),
             ("code", "ask the guest"),
@@ -104,10 +163,7 @@ async def test_replacement_needs_the_code_or_a_recorded_override(tmp_path):
         scanned = f"https://example.org/#{band.card.hex()}-{code}"
         for words in (f"{number} code {code.replace('-', ' ')}", f"{number} {code}", scanned):
             assert (await parse_account_command(f"reissue {words}", device, None)).amount_minor == 2000
-        assert not overrides.all()
-        await parse_account_command(f"reissue {number} override {PIN}", device, None, signer=lambda: 7)
-        ((*_, override),) = overrides.all()
-        assert (override.wristband, override.amount_minor, override.cashier) == (band.card, 2000, 7)
+        assert (await parse_account_command(f"reissue {number} override {PIN}", device, None)).lacks_proof
 
 
 @pytest.mark.parametrize(

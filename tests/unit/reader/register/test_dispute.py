@@ -22,6 +22,7 @@ from reader.wristbands.authorisation import DeclineReason, TapRefusal
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.histories import clone_case
+from tests.support.manager_pin import PIN, STORED_PIN
 from tests.support.rules import config_log
 from tests.support.wording import Effect
 
@@ -43,7 +44,9 @@ class ClonedWristband:
         copy.sell(bar_b, 400)
         self.number = wristband_number(self.band.card)
         self.directory = self.desk.write_directory(directory / "desk")
-        config = config_log(self.venue, rules, limits=ConfiguredLimits(copy_cap_minor=cap_minor))
+        config = config_log(
+            self.venue, rules, limits=ConfiguredLimits(copy_cap_minor=cap_minor), override_pin=STORED_PIN
+        )
         store_logs(self.directory, config, self.till, bar_a, bar_b)
 
     def _device(self, name: str) -> EnrolledDevice:
@@ -51,7 +54,7 @@ class ClonedWristband:
 
     async def side_of(self, device: Device, bar: str) -> int:
         """Return the number of the double-spend branch with the payments at `bar`."""
-        order = await parse_account_command(f"reissue {self.number}", device, None)
+        order = await parse_account_command(f"reissue {self.number} override {PIN}", device, None)
         assert order is not None
         return next(number for number in (1, 2) if bar in order.note.split(f"{number}: ")[1].split(";")[0])
 
@@ -69,10 +72,10 @@ async def test_till_follows_a_managers_decision(tmp_path, action, movable_minor)
     async with open_device(tmp_path / "desk") as device:
         for side in (1, 2):
             try:
-                await parse_account_command(f"{command} not {side}", device, None)
+                await parse_account_command(f"{command} not {side}", device, blocked)
             except CannotReimburse as error:
                 refusals.append("a manager has decided" in str(error))
-        order = await parse_account_command(command, device, None)
+        order = await parse_account_command(command, device, blocked)
         assert not device.own_logs, "the till signed no reimbursement of its own"
     assert refusals == [True] * (1 if action is CaseAction.CREDIT else 2)
     assert order.amount_minor == movable_minor and "Bar B" not in order.note
@@ -83,12 +86,14 @@ async def test_reissue_with_reimbursement_is_idempotent(tmp_path):
     scene = ClonedWristband(tmp_path)
     async with open_device(scene.directory) as device:
         command = f"reissue {scene.number} not {await scene.side_of(device, 'Bar B')}"
-        order = await parse_account_command(command, device, None)
+        order = await parse_account_command(f"{command} override {PIN}", device, None)
         assert order is not None and (order.operation, order.amount_minor) == (Operation.REISSUE, 1900)
         assert "EUR 6.00 reimbursed by the venue" in order.note and "manager" not in order.note
     async with open_device(scene.directory) as device:
-        assert await parse_account_command(command, device, None) == order, "idempotent across a restart"
-        assert await parse_account_command(f"reissue {scene.number}", device, None) == order
+        assert await parse_account_command(f"{command} override {PIN}", device, None) == order, (
+            "idempotent across a restart"
+        )
+        assert await parse_account_command(f"reissue {scene.number} override {PIN}", device, None) == order
         assert reimbursements(device, scene.band) == [600]
 
 
@@ -97,9 +102,13 @@ async def test_reimbursement_is_authorised_before_it_is_recorded(tmp_path):
     async with open_device(scene.directory) as device:
         command = f"reissue {scene.number} not {await scene.side_of(device, 'Bar B')}"
         with pytest.raises(PinNeeded):
-            await parse_account_command(command, device, None, authorise=Mock(side_effect=PinNeeded("", "approve")))
+            await parse_account_command(
+                f"{command} override {PIN}", device, None, authorise=Mock(side_effect=PinNeeded("", "approve"))
+            )
         assert not reimbursements(device, scene.band)
-        await parse_account_command(command, device, None, authorise=lambda amounts: Giveaway(amounts, 1, 2))
+        await parse_account_command(
+            f"{command} override {PIN}", device, None, authorise=lambda amounts: Giveaway(amounts, 1, 2)
+        )
         assert device.views.giveaways.of_cashier(1, 1) == [Giveaway({GiveawayReason.REIMBURSEMENT: 600}, 1, 2)]
 
 
@@ -120,7 +129,7 @@ async def test_staff_who_chose_the_wrong_side_choose_again(tmp_path):
     async with open_device(scene.directory) as device:
         sides = {bar: await scene.side_of(device, bar) for bar in ("Bar A", "Bar B")}
         for bar, left in (("Bar A", 1400), ("Bar B", 1900), ("Bar A", 1400)):
-            order = await parse_account_command(f"reissue {scene.number} not {sides[bar]}", device, None)
+            order = await parse_account_command(f"reissue {scene.number} not {sides[bar]} override {PIN}", device, None)
             assert isinstance(order, NewOrder) and order.amount_minor == left
 
 
@@ -129,14 +138,14 @@ async def test_reimbursement_after_a_reissue_can_only_increase(tmp_path):
     new = Wristband(scene.venue, 2)
     async with open_device(scene.directory) as device:
         own, stolen = [f"reissue {scene.number} not {await scene.side_of(device, bar)}" for bar in ("Bar A", "Bar B")]
-        order = await parse_account_command(own, device, None)
+        order = await parse_account_command(f"{own} override {PIN}", device, None)
         tap = new.propose(scene.desk, Operation.REISSUE, order.amount_minor, about=order.about)
         await device.append(Lane.MONEY, Kind.TAP, tap.encode())
         assert device.cards.account(new.card).balance_minor == 1400
-        sync = await parse_account_command(stolen, device, None)
+        sync = await parse_account_command(f"{stolen} override {PIN}", device, None)
         assert (sync.card, sync.amount_minor) == (new.card, 1900)
         with pytest.raises(CannotReimburse, match="already been moved"):
-            await parse_account_command(own, device, None)
+            await parse_account_command(f"{own} override {PIN}", device, None)
         assert device.cards.account(new.card).balance_minor == 1900
         assert device.cards.conflicts(new.card) == ()
 
@@ -147,15 +156,15 @@ async def test_under_rules_5_a_further_reissue_moves_an_increased_reimbursement(
     async with open_device(scene.directory) as device:
         own, stolen = [f"reissue {scene.number} not {await scene.side_of(device, bar)}" for bar in ("Bar A", "Bar B")]
         for command, amount_minor in ((own, 1400), (stolen, 500)):
-            order = await parse_account_command(command, device, None)
+            order = await parse_account_command(f"{command} override {PIN}", device, None)
             assert order is not None and order.amount_minor == amount_minor
             tap = new.propose(scene.desk, Operation.REISSUE, amount_minor, about=order.about)
             await device.append(Lane.MONEY, Kind.TAP, tap.encode())
             new.sealed = tap.written
         with pytest.raises(CannotReimburse, match="already been moved"):
-            await parse_account_command(own, device, None)
+            await parse_account_command(f"{own} override {PIN}", device, None)
         with pytest.raises(CannotReissue, match="has already been moved"):
-            await parse_account_command(stolen, device, None)
+            await parse_account_command(f"{stolen} override {PIN}", device, None)
         assert device.cards.account(new.card).balance_minor == 1900
         assert device.cards.conflicts(new.card) == ()
 
@@ -164,7 +173,7 @@ async def test_above_the_cap_a_manager_decides_and_the_rest_is_moved(tmp_path):
     scene = ClonedWristband(tmp_path, cap_minor=250)
     async with open_device(scene.directory) as device:
         number = await scene.side_of(device, "Bar B")
-        order = await parse_account_command(f"reissue {scene.number} not {number}", device, None)
+        order = await parse_account_command(f"reissue {scene.number} not {number} override {PIN}", device, None)
     assert order is not None and order.amount_minor == 1300 + 250
     assert "Another EUR 3.50 is above the reimbursement cap: a manager can raise the cap and credit it" in order.note
 
@@ -174,7 +183,7 @@ async def test_reimbursement_needs_a_double_spend_and_a_till(tmp_path):
     async with open_device(scene.directory) as device:
         for line, why in (("not 1", "only a till"), ("not 3", "1 to 2"), ("not x", "1 to 2"), ("not ²", "1 to 2")):
             with pytest.raises(CannotReimburse, match=why):
-                await parse_account_command(f"reissue {scene.number} {line}", device, None)
+                await parse_account_command(f"reissue {scene.number} {line} override {PIN}", device, None)
         assert reimbursements(device, scene.band) == []
 
 
@@ -189,5 +198,5 @@ async def test_dispute_that_leaves_nothing_to_move_says_that_it_was_recorded(tmp
     async with open_device(scene.directory) as device:
         for outcome in ("The dispute was recorded", Effect.NOTHING_CHANGED):
             with pytest.raises(CannotReissue, match=f"no balance to move. {outcome}$"):
-                await parse_account_command(f"reissue {wristband_number(band.card)} not 1", device, None)
+                await parse_account_command(f"reissue {wristband_number(band.card)} not 1 override {PIN}", device, None)
             assert reimbursements(device, band) == [500]

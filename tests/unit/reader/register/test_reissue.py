@@ -27,8 +27,11 @@ from reader.wristbands.statement import MiniStatement, mini_statement
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.histories.clone_case import ClonedWristband
+from tests.support.manager_pin import PIN, STORED_PIN
 from tests.support.rules import config_log
 from tests.support.wording import Effect
+
+BY_PIN = {"is_overridden": True, "lacks_proof": True}
 
 
 class Scene:
@@ -44,7 +47,7 @@ class Scene:
         """A replicated log of the failed reader, which makes its key known."""
         self.band = Wristband(self.venue, 1)
         self.band.issue(self.bank, 2000)
-        self.config = config_log(self.venue, rules)
+        self.config = config_log(self.venue, rules, override_pin=STORED_PIN)
         self.others: list[LogWriter] = []
         self._directory = self.till.write_directory(directory / "desk")
 
@@ -58,7 +61,7 @@ class Scene:
 
     async def reissue(self, *logs: LogWriter, again: bool = False) -> NewOrder | None:
         async with self.open_till(*logs, again=again) as device:
-            return await parse_account_command(f"reissue {self.number}", device, None)
+            return await parse_account_command(f"reissue {self.number} override {PIN}", device, None)
 
     @property
     def number(self) -> str:
@@ -82,8 +85,8 @@ def scene(tmp_path: Path) -> Scene:
 async def test_a_lost_wristbands_account_is_moved_from_its_newest_known_record(scene):
     scene.band.sell(scene.bar, 650)
     async with scene.open_till() as device:
-        order = await parse_account_command(f"reissue {scene.number.upper()}", device, None)
-    assert order == NewOrder(Operation.REISSUE, 1350, scene.band.sealed[:RECORD_BYTES], note=order.note)
+        order = await parse_account_command(f"reissue {scene.number.upper()} override {PIN}", device, None)
+    assert order == NewOrder(Operation.REISSUE, 1350, scene.band.sealed[:RECORD_BYTES], note=order.note, **BY_PIN)
     assert order.note == f"Tap a NEW wristband to give it the balance of {scene.number}."
 
 
@@ -93,7 +96,7 @@ async def test_payment_at_a_failed_reader_is_debited_provisionally(scene):
     scene.band.sell(scene.bar, 100)
     async with scene.open_till() as device:
         assert device.cards.account(scene.band.card).balance_minor == 1900
-        order = await parse_account_command(f"reissue {scene.number}", device, None)
+        order = await parse_account_command(f"reissue {scene.number} override {PIN}", device, None)
     assert order.amount_minor == 1400
 
 
@@ -134,16 +137,16 @@ async def test_unreplicated_top_up_is_reported_and_can_be_moved_later(tmp_path, 
     scene.band.sell(scene.bar, 300)
     first, new = cut_off.fork(1), Wristband(scene.venue, 3, bytes(16))
     order = await scene.reissue(first)
-    assert order == NewOrder(Operation.REISSUE, 700, scene.band.sealed[:RECORD_BYTES], note=order.note)
+    assert order == NewOrder(Operation.REISSUE, 700, scene.band.sealed[:RECORD_BYTES], note=order.note, **BY_PIN)
     assert "top-up of EUR 50.00 at cut off (not included)" in order.note
 
     new.tap(scene.bank, Operation.REISSUE, 700, about=order.about)
     async with scene.open_till(first, again=True) as device:
         with pytest.raises(CannotReissue, match=r"moved to another one. .* top-up of EUR 50.00 at cut off"):
-            await parse_account_command(f"reissue {scene.number}", device, None)
+            await parse_account_command(f"reissue {scene.number} override {PIN}", device, None)
     if rules == RULES_ADJUSTMENTS:  # Later rules carry it over.
         rest = await scene.reissue(cut_off, again=True)
-        assert rest == NewOrder(Operation.REISSUE, 5000, record_after_reissue(order.about), note=rest.note)
+        assert rest == NewOrder(Operation.REISSUE, 5000, record_after_reissue(order.about), note=rest.note, **BY_PIN)
         new.tap(scene.bank, Operation.REISSUE, 5000, about=rest.about)
     else:
         sync = await scene.reissue(cut_off, again=True)
@@ -154,7 +157,7 @@ async def test_unreplicated_top_up_is_reported_and_can_be_moved_later(tmp_path, 
         assert device.cards.account(new.card).balance_minor == 5700
         assert device.cards.standing(new.card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.OPEN
         with pytest.raises(CannotReissue, match=rf"another one\. {Effect.NOTHING_CHANGED}"):
-            await parse_account_command(f"reissue {scene.number}", device, None)
+            await parse_account_command(f"reissue {scene.number} override {PIN}", device, None)
 
 
 @pytest.mark.parametrize("rules", [RULES_LATEST, RULES_ADJUSTMENTS])
@@ -167,9 +170,9 @@ async def test_money_that_was_moved_twice_is_not_moved_on(tmp_path, rules):
         scene.others.append(till)
     async with scene.open_till() as device:
         with pytest.raises(CannotReissue, match="replaced twice, at one and other"):
-            await parse_account_command(f"reissue {wristband_number(new[0].card)}", device, None)
+            await parse_account_command(f"reissue {wristband_number(new[0].card)} override {PIN}", device, None)
         with pytest.raises(CannotReissue, match="has already been moved"):
-            await parse_account_command(f"reissue {scene.number}", device, None)
+            await parse_account_command(f"reissue {scene.number} override {PIN}", device, None)
     scene.band.top_up(scene.bank, 5000)
     if rules == RULES_ADJUSTMENTS:  # Later rules carry it over.
         order = await scene.reissue(again=True)
@@ -185,9 +188,9 @@ async def test_an_account_is_moved_once_and_an_empty_one_never(scene):
     empty.issue(scene.bank, 0)
     async with scene.open_till() as device:
         with pytest.raises(CannotReissue, match="already"):
-            await parse_account_command(f"reissue {scene.number}", device, None)
+            await parse_account_command(f"reissue {scene.number} override {PIN}", device, None)
         with pytest.raises(CannotReissue, match="no balance to move"):
-            await parse_account_command(f"reissue {wristband_number(empty.card)}", device, None)
+            await parse_account_command(f"reissue {wristband_number(empty.card)} override {PIN}", device, None)
 
 
 @pytest.mark.parametrize("is_small", [False, True])
@@ -224,7 +227,9 @@ async def reissue_after_restart(scene: Scene, *logs: LogWriter) -> NewOrder | No
         with (device.identity.directory / SIGHTINGS_FILE).open("ab") as file:
             file.write(b"torn")
     async with scene.open_till(*logs, again=True) as device:
-        order = await parse_account_command(f"reissue {scene.number}", device, None, Sightings(device).of)
+        order = await parse_account_command(
+            f"reissue {scene.number} override {PIN}", device, None, Sightings(device).of
+        )
     assert order.amount_minor == offer
     return order
 
@@ -307,7 +312,7 @@ def test_a_number_names_one_wristband_or_says_why_not():
 
 async def test_till_warns_that_bars_are_out_of_touch(scene):
     async with scene.open_till() as device:
-        order = await parse_account_command(f"reissue {scene.number}", device, None)
+        order = await parse_account_command(f"reissue {scene.number} override {PIN}", device, None)
         assert "No contact with bar (+2): purchases there" in with_sync_warning(order, device, 0).note
 
 
@@ -331,4 +336,4 @@ async def test_purchases_from_before_a_replacement_are_neither_moved_on_nor_paid
     assert "previous wristband" in (await cash()).staff
     async with scene.open_till(again=True) as device:
         with pytest.raises(CannotReissue, match="held back"):
-            await parse_account_command(f"reissue {scene.number}", device, None)
+            await parse_account_command(f"reissue {scene.number} override {PIN}", device, None)

@@ -161,7 +161,8 @@ def test_payout_survives_a_torn_balance_sync(site, chip, step):
     till = cancel_and_repeat_sale(site, chip)
     tear(till, chip, Operation.PAYOUT, 0)
     getattr(till, step)()
-    till.hold(chip)
+    till.hold(chip), till.hold(chip)
+    site.sync()  # The ledger approves the payout.
     paid = [green.intent.amount_minor for green in greens(till.hold(chip))]
     assert (paid, till.pay_out(chip)) == (([1200], 0) if step == "tick" else ([], 1200))
 

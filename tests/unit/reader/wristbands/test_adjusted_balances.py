@@ -49,6 +49,5 @@ def test_credit_reaches_the_chip_across_a_filled_gap(site, chip):
     assert till.pay(chip, 100)
     account = till.hold(chip)[-1].account
     assert (account.shortfall_minor, account.movable_minor) == (500, 4400)
-    till.ring(Operation.PAYOUT, 0)
-    till.hold(chip), till.hold(chip)
+    assert till.pay_out(chip) == 4400
     assert till.view.account(chip.card).balance_minor == till.presented(chip).view.record.balance == 0

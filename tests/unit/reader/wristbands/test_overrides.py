@@ -1,0 +1,181 @@
+"""A till pays out or moves a balance only with the ledger's approval or the manager's PIN."""
+
+from contextlib import closing
+from functools import partial
+
+import pytest
+
+from gateway.settlement.accounting.authorisation import CheckDecision, decide_check
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Kind, Operation
+from mesh.payments.device.connection import Connection
+from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.entries.override import Override, Waived
+from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.online_check import CheckVerdict
+from mesh.payments.views.payable import Hold, assess_payable
+from mesh.payments.views.wristbands.number import wristband_number
+from reader.display.panels import transient_panel
+from reader.orders.intent import Basket
+from reader.register.last_top_up import find_last_top_up
+from reader.tap.events import Arm, TapNotice
+from reader.wristbands.offline_limits import Doubt
+from reader.wristbands.refusal import DeclineReason
+from tests.support.register.checkout import EUR, greens, notices, reds
+from tests.support.register.partitions import Site
+
+
+@pytest.fixture
+def site(tmp_path):
+    with closing(Site(tmp_path)) as site:
+        site.publishes_standings = False  # Their log would tell the till of a settlement service.
+        yield site
+
+
+@pytest.fixture
+def till(site):
+    till = site.reader("Till")
+    till.has_manager = False
+    return till
+
+
+def end_event(site):
+    site.publish(Kind.DEVICE, site.service.certificate.der)
+    site.publish(Kind.NIGHT_MARK, NightMark(NightEvent.EVENT_ENDED, 1).encode())
+
+
+def overrides(till):
+    return [recorded.override for recorded in till.replica.views.overrides.all()]
+
+
+def order_reissue(till, old, amount_minor, **options):
+    about = till.view.taps(old.card)[-1][1]
+    till.happens(Arm(Basket(Operation.REISSUE, amount_minor, till.signer.public_key[:16], about, **options)))
+
+
+def test_payouts_and_reissues_need_the_ledger(site, till):
+    chip, new = site.top_up(till, 2000), site.world.chip(0)
+    till.is_online = False
+    assert not till.pay_out(chip) and not till.reissue(chip, new)
+    prompts = [transient_panel(red, EUR)[0].pin_prompt[0] for red in reds(till.screens)]
+    assert prompts == ["payout override", f"reissue {wristband_number(chip.card)} override"]
+    assert till.pay(chip, 500)
+    till.is_online = True
+    assert till.reissue(chip, new) == till.pay_out(new) == 1500
+    assert not overrides(till)
+
+
+def test_stall_needs_no_ledger(site, till):
+    chip, new = site.top_up(till, 2000), site.world.chip(0)
+    till.is_online, till.is_stall = False, True
+    till.restart()
+    assert till.reissue(chip, new) == till.pay_out(new) == 2000
+
+
+def test_till_that_has_peers_but_no_ledger_asks_for_the_pin_at_once(site, till):
+    chip = site.top_up(till, 2000)
+    till.connection = Connection.NO_LEDGER
+    till.ring(Operation.PAYOUT, 0)
+    assert [red.refusal.cause for red in reds(till.hold(chip))] == [Doubt.UNAPPROVED]
+
+
+def test_each_override_is_logged_with_its_tap_and_what_it_waived(site, till):
+    chip, new = site.top_up(till, 40_000), site.world.chip(0)
+    small = site.top_up(till, 2000)
+    till.is_online = False
+    order_reissue(till, chip, 40_000, is_overridden=True, lacks_proof=True, cashier=7)
+    till.cancel()
+    assert not overrides(till)
+    order_reissue(till, chip, 40_000, is_overridden=True, lacks_proof=True, cashier=7)
+    (moved,) = greens(till.hold(new))
+    till.happens(Arm(Basket(Operation.PAYOUT, 0, b"t" * 16, is_overridden=True)))
+    assert greens(till.hold(small))
+    assert set(overrides(till)) == {
+        Override(moved.intent.tap_id, Operation.REISSUE, chip.card, 40_000, 7, Waived.LEDGER | Waived.PROOF),
+        Override(b"t" * 16, Operation.PAYOUT, small.card, 2000, 0, Waived.LEDGER),
+    }
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_last_top_up_is_voided_offline_until_the_office_can_pay_by_bank(site, till, has_ended):
+    chip = site.top_up(till, 2000)
+    if has_ended:
+        end_event(site)
+    till.is_online = False
+    top_up = find_last_top_up(map(decode_entry, reversed(till.log.entries))).top_up
+    till.happens(Arm(Basket(Operation.PAYOUT, 2000, b"t" * 16, card=chip.card, corrects=top_up)))
+    assert bool(greens(till.hold(chip))) != has_ended
+
+
+def test_purchase_that_arrives_after_the_order_lowers_the_replacement_and_opens_no_case(site, till):
+    bar, chip, new = site.reader("Bar"), site.top_up(till, 10_000), site.world.chip(0)
+    assert bar.pay(chip, 3000)
+    order_reissue(till, chip, 10_000)
+    assert notices(till.hold(new)) == [TapNotice.CHECK_NEEDED]
+    site.sync(bar, till)
+    assert notices(till.hold(new)) == [TapNotice.CHECK_NEEDED]
+    site.sync()
+    assert [green.balance_minor for green in greens(till.hold(new))] == [7000]
+    site.sync()
+    account = site.gateway.views.cards.account(chip.card)
+    assert (account.balance_minor, account.conflicts) == (0, ())
+
+
+@pytest.mark.parametrize("has_tap_arrived", [False, True])
+def test_second_till_moves_nothing_even_if_the_account_covers_both(site, till, has_tap_arrived):
+    other, chip = site.reader("Other"), site.top_up(till, 2000)
+    order_reissue(till, chip, 2000)
+    order_reissue(other, chip, 2000)
+    assert site.reader("Third").perform(chip, Operation.TOP_UP, 5000)
+    first, second = site.world.chip(0), site.world.chip(0)
+    till.hold(first)
+    site.sync()
+    if has_tap_arrived:
+        assert greens(till.hold(first))
+        site.sync(till)
+    other.hold(second)
+    site.sync(other)
+    assert [red.refusal.reason for red in reds(other.hold(second))] == [DeclineReason.NOT_IN_THE_BOOKS]
+
+
+@pytest.mark.parametrize(("balance_minor", "is_paid"), [(15_000, True), (15_001, False)])
+def test_manager_overrides_the_check_within_the_offline_limits(site, till, balance_minor, is_paid):
+    chip = site.top_up(till, balance_minor)
+    till.is_online = False
+    till.happens(Arm(Basket(Operation.PAYOUT, 0, b"t" * 16, is_overridden=True)))
+    assert bool(greens(till.hold(chip))) == is_paid
+
+
+@pytest.mark.parametrize("is_answered", [True, False])
+def test_override_waits_for_a_reachable_ledger(site, till, is_answered):
+    chip, new = site.top_up(till, 2000), site.world.chip(0)
+    till.happens(Arm(Basket(Operation.REISSUE, 2000, b"t" * 16, till.view.taps(chip.card)[-1][1], is_overridden=True)))
+    assert notices(till.hold(new)) == [TapNotice.CHECK_NEEDED]
+    if is_answered:
+        site.sync()
+    till.wait(1 if is_answered else 30)
+    assert greens(till.hold(new))
+    assert len(overrides(till)) == (not is_answered)
+
+
+def test_approved_payout_holds_back_the_bank_payout_until_its_tap_arrives(site, till):
+    chip = site.top_up(till, 2000)
+    end_event(site)
+    assert till.pay_out(chip)
+    assert assess_payable(site.gateway.views, chip.card, lambda *_: ()).holds == (Hold.RESERVED,)
+    site.sync()
+    payable = assess_payable(site.gateway.views, chip.card, lambda *_: ())
+    assert (payable.amount_minor, payable.holds) == (0, ())
+
+
+def test_ledger_approves_the_record_of_a_cancelled_sale(site, till):
+    bar, chip = site.reader("Bar"), site.top_up(till, 2000)
+    bar.sale(800)
+    bar.hold(chip, torn_after=len(chip.slots[0]))
+    bar.cancel()
+    site.sync()
+    assert till.presented(chip).view.record.balance == 1200
+    decide = partial(decide_check, record_hash(till.presented(chip).view.record.encode()), 1200, has_gaps=False)
+    assert decide(till.view.account(chip.card)) is None
+    assert decide(till.view.account(chip.card), is_aborted=True) == CheckDecision(CheckVerdict.ALLOWED, 2000)
+    assert till.pay_out(chip)
