@@ -55,6 +55,7 @@ TOPICS: Final = {
     "/tickets": "prices-and-staff#sell-credit-with-the-ticket",
     "/traders": "accounts#work-out-what-a-trader-is-due",
     "/wristbands": "help-desk#find-a-wristband",
+    "/wristbands/pin": "help-desk#use-the-managers-pin",
 }
 """Chapters of docs/guide and their sections, by route. Any other route has its parent's."""
 DEFAULT_TOPIC: Final = "set-up#open-the-office"

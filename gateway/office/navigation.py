@@ -44,7 +44,7 @@ ENTRIES: Final = (
         "wristbands",
         _("Wristbands"),
         "band",
-        (Tab(_("Search"), "/wristbands"), Tab(_("Cases"), "/cases"), Tab(_("Manager's PIN"), "/wristbands/pin")),
+        (Tab(_("Search"), "/wristbands"), Tab(_("Cases"), "/cases"), Tab("Manager's PIN", "/wristbands/pin")),
     ),
     Entry(
         "lists",

@@ -98,13 +98,13 @@ class TopUpReceipts:
             rows = map(ReceiptRow, _wrap([(transliterate(text), amount) for text, amount in lines]))
             paper = encode_report(rows, "" if access is None else access.link)
             self._print_queue.print(ReportJob(paper, screen, _failure_reply))
-        status = _("Printing.") if prints else ""
+        status = sentences(_("Printing.") if prints else "", hint)
         caption = _("Wristband {number}").format(number=number) if access is None else access.caption
         panel = Panel(
             Light.PLAIN,
             _("TOP-UP RECEIPT"),
             attendee=TAKE_A_PHOTO,
-            staff=status or hint or caption,
+            staff=status or caption,
             offers=() if self._print_queue is None else (_PRINT_OFFER,),
             qr=qr_svg(access.link) if access is not None and access.page else "",
             receipt="\n".join(_wrap(lines)),
@@ -112,9 +112,7 @@ class TopUpReceipts:
         text = "\n".join(_wrap(self._lines(last, str), CONSOLE_COLUMNS))
         fields: dict[str, Json] = {"wristband": number, "amount_minor": top_up.amount_minor, "text": text}
         secret = "" if access is None else access.caption
-        return RegisterReply(
-            "top_up_receipt", f"{text}\n{status or hint}".rstrip(), panel, SHEET_S, fields, secret=secret
-        )
+        return RegisterReply("top_up_receipt", f"{text}\n{status}".rstrip(), panel, SHEET_S, fields, secret=secret)
 
     def _access(self, top_up: RecordedTopUp) -> GuestAccess | None:
         try:

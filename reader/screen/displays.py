@@ -15,7 +15,7 @@ from reader.display import lines
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.register.reply import RegisterReply
 from reader.screen.live import LiveScreen
-from reader.tap.events import Amber, Balance, CommandRejected, Green, Red, Screen
+from reader.tap.events import Amber, Balance, CommandRejected, Green, Red, Screen, TapNotice
 from reader.tap.machine import TapState
 from reader.tap.phases import Armed
 from reader.tap.state import waiting_notice
@@ -23,6 +23,8 @@ from reader.tap.venue_views import VenueViews
 
 PRESENT_S: Final = 30
 """How long after a tap its guest is taken to be at the counter."""
+TOP_UP_PRESENT_S: Final = 90
+"""The same after a top-up, whose guest first scans the guest page's code, and then reads the receipt."""
 
 
 class DisplayGroup:
@@ -72,14 +74,13 @@ class LineDisplay:
 
     def is_at_counter(self, card: bytes) -> bool:
         """Return True if this wristband was just accepted, so that its guest may see its access code."""
-        match self.just_shown:
-            case Green(intent=tap) | (Balance() as tap):
-                return tap.card == card
-            case _:
-                return False
+        if isinstance(self._shown, Green) and self._now_us() - self._shown_us <= TOP_UP_PRESENT_S * 1_000_000:
+            return self._shown.intent.card == card
+        return isinstance(shown := self.just_shown, Balance) and shown.card == card
 
     def show(self, screen: Screen, stages_ms: Mapping[str, float]) -> None:
-        self._shown, self._shown_us = screen, self._now_us()
+        if not (isinstance(screen, Amber) and screen.notice is TapNotice.NOTHING_TO_CANCEL):  # It ends nobody's turn.
+            self._shown, self._shown_us = screen, self._now_us()
         if isinstance(screen, Balance | Red):
             self.last_seen = screen
         elif isinstance(screen, Green) and isinstance(self.last_seen, Red):

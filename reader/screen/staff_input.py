@@ -302,7 +302,7 @@ class StaffInput:
                     is_offline=self._device.site.connection in OUTAGES,
                 )
         except WrongPin as error:
-            raise PinNeeded(message_of(error), f"{line.partition(' override')[0]} override", _("PIN")) from None
+            raise PinNeeded(message_of(error), f"{line.partition(' override')[0]} override", _("Enter a PIN")) from None
 
     async def _load_ticket(self, ticket: bytes | None) -> NewOrder:
         self._require_tap(Operation.TOP_UP)

@@ -57,7 +57,7 @@ def blank(serial=b"a blank ", chip=Chip.NTAG424):
 
 async def tap(life, band, operation, amount_minor, about=b""):
     """Return the new balance, the reason for a decline, or any other screen."""
-    await life.types(NewOrder(operation, amount_minor, about))
+    await life.types(NewOrder(operation, amount_minor, about, is_overridden=operation is Operation.REISSUE))
     match screen := await life.holds(band):
         case Green():
             return record_of(screen.intent.written).balance

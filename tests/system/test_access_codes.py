@@ -59,7 +59,6 @@ def check_receipt_has_no_code_for_the_next_guest(till, staff, code):
     staff.reads("tap the wristband first")
     assert code not in staff.text("body")
     staff.choose("Done")
-    till.request("cancel")
 
 
 def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, require_program):
@@ -77,7 +76,7 @@ def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, requ
     number = till.tap("topup 20")["wristband"]
     first_link = scan_guest_link(staff, number, *camera)
     staff.choose("Receipt")
-    staff.reads("access code")
+    staff.reads(f"Wristband {number}, access code")
     link = scan(staff, *camera)
     (code,) = re.findall(r"Access code (\S+)", staff.text(".receipt"))
     assert link.startswith(f"{PAGE}#{number.replace('-', '')}") and parse_credentials(link)[1] == code.replace("-", "")
@@ -85,8 +84,8 @@ def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, requ
     assert first_link == link and link in printer.paper(f"Access code {code}")
 
     staff.choose("Done")
-    check_receipt_has_no_code_for_the_next_guest(till, staff, code)
     assert "tap the wristband without an order first" in till.request("code", "refused")["reason"]
+    check_receipt_has_no_code_for_the_next_guest(till, staff, code)
     assert "ask the guest for proof" in till.request(f"reissue {number}", "refused")["reason"]
     for mistyped in (code, pin, f"reissue {number} {pin}", f"topup {code}", f"float {link}"):
         till.request(mistyped, "refused")

@@ -127,7 +127,7 @@ def test_receipts_show_what_is_left_and_belong_to_the_last_guest(staff):
     assert "Refund the rest−9.00" in staff.text(".keys") and "Fries" not in staff.text(".keys")
     staff.touch(Button.BACK, Button.BACK, Button.BACK)
 
-    staff.bar.tap(f"payout override {manager_pin(tmp_path / 'event')}")
+    staff.bar.tap(f"payout override {manager_pin(staff.bar.directory.with_name('event'))}")
     staff.is_ready()
     staff.reads("Last: PAID OUT")
     assert not staff.offers("Receipt")

@@ -90,7 +90,7 @@ _TOPPING_UP = (
     ("More", "Top up", "10", "Card", "Yes", Tap("other"), "Receipt", "Done", "Void", "Void last top-up", Tap("other")),
     ("More", "Top up", "30", Tap("rich"), "Void", "Correct the amount", Type("3"), "OK", Tap("rich")),
     ("More", "Wristbands", "Credit without receipt", Type("4"), "OK", "Goodwill", Tap("poor"), Tap("poor")),
-    ("More", "Wristbands", "Payout", Tap("other"), PAUSE),
+    ("More", "Wristbands", "Payout", Tap("other"), Tap("other"), PAUSE),
     ("More", "Top up", "10", Tap("rich", RECORD_BYTES), "Cancel", Tap("rich")),
 )
 ERRANDS = {Post.BAR: _SELLING, Post.TILL: _TOPPING_UP, Post.BAR_AND_TILL: _SELLING + _TOPPING_UP}

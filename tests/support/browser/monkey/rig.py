@@ -16,6 +16,7 @@ from reader.chips.loopback import FRAME_BYTES_MAX, PING, SENS_REQ
 from tests.support.browser.touch_screen import Fingers
 from tests.support.deadline import DEADLINE_S
 from tests.support.devices.stored_logs import StoredLogs
+from tests.support.manager_pin import manager_pin
 from tests.support.processes.commands import CATALOGUE, STAFF
 from tests.support.processes.deployment import HOST, Reader, create_office, enrol, publish_list
 from tests.support.processes.panel_clock import expire_panels
@@ -108,6 +109,7 @@ class View:
 class Rig:
     def __init__(self, post, directory, stack, browser):
         office = create_office(directory / "event")
+        self.manager_pin = manager_pin(office)
         self._directory, (self._port,) = directory, free_tcp_ports(1)
         self.chip_balances = {name: 100 * balance for name, balance in BALANCES.items()}
         self._fund_wristbands(Reader(enrol(office, "Entrance", "till"), stack))

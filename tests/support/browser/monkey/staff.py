@@ -76,6 +76,8 @@ class Staff:
         """Return the PIN that the keypad asks for, if any."""
         if self.view.side != "pad":
             return None
+        if self.view.title == "Manager's PIN":
+            return self._rig.manager_pin
         return (
             CASHIER_PIN if self.view.title == "Enter your PIN" else SUPERVISOR_PIN if "PIN" in self.view.title else None
         )

@@ -20,6 +20,7 @@ from tests.support.backends.webhook import write_certificate
 from tests.support.backups import open_archive, read_key_from_sheet
 from tests.support.deadline import DEADLINE_S
 from tests.support.guest_page import IBAN, OTHER_IBAN, create_office
+from tests.support.manager_pin import manager_pin
 from tests.support.menu import MenuTable
 from tests.support.office import JARGON, OfficeBrowser, running_office
 from tests.support.team_event import HOLDER, TICKET, UNUSED_TICKET, TeamEvent
@@ -201,11 +202,12 @@ def test_only_its_owner_sees_or_confirms_a_job_and_the_change_names_them(laptop,
 
 
 def test_list_of_changes_keeps_no_pin_or_bank_details(event, laptop):
-    pin = re.search(r"code: (\d+)", laptop.submit(laptop.get("/settings"), "/settings/reissue", on="on").text)[1]
+    laptop.submit(laptop.get("/wristbands/pin"), "/wristbands/new-pin")
+    pin = manager_pin(event.office)
     rows = f"wristband,name,iban\n{event.cloned_number},{HOLDER},{OTHER_IBAN}".encode()
     laptop.confirm(laptop.submit(laptop.get("/payouts"), "/payouts/import", list=rows))
     stored = (event.office / "changes.jsonl").read_text("utf-8")
-    assert "/settings/reissue" in stored and "/payouts/import" in stored and "New bar" in stored
+    assert "/wristbands/new-pin" in stored and "/payouts/import" in stored and "New bar" in stored
     assert pin not in stored and HOLDER not in stored
 
 

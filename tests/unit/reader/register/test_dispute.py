@@ -69,6 +69,7 @@ async def test_till_follows_a_managers_decision(tmp_path, action, movable_minor)
     scene.decide(action, scene.own)
     store_logs(clone_case.VENUE.device("desk", Role.TILL).write_directory(tmp_path / "desk"), *scene.logs)
     command, refusals = f"reissue {wristband_number(scene.band.card)}", []
+    blocked = Red(scene.band.card, None, TapRefusal(DeclineReason.HELD, "", ""))
     async with open_device(tmp_path / "desk") as device:
         for side in (1, 2):
             try:

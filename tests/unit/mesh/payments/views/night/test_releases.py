@@ -90,7 +90,7 @@ def test_ledger_has_the_release_that_a_connected_device_reports(site):
     assert site.warnings() == []
 
 
-def test_after_the_event_only_running_devices_and_the_ledger_need_an_update(site):
+def test_overrides_only_running_devices_and_the_ledger_need_an_update(site):
     ledger = site.enrol("Ledger", Role.SETTLEMENT)
     site.run(site.observer, ledgers={party(ledger): UNSTATED})
     site.run(site.enrol("Packed"), UNSTATED, age_s=3000)
