@@ -103,8 +103,10 @@ async def check_manager_pin(device: Device, pin: str, *, is_lost: bool = False) 
     """Raise `RegisterError` unless this is the event's manager's PIN."""
     config = device.venue.document()
     stored = None if config is None else config.override_pin
-    if stored and await device.surroundings.in_thread(partial(is_override_pin, stored, pin)):
-        return
+    if stored:
+        is_right = await device.surroundings.in_thread(partial(is_override_pin, stored, pin))
+        if is_right:
+            return
     if is_lost:
         raise WrongPin(_("wrong replacement PIN: send the guest to the help desk. Nothing was changed"))
     if not stored:

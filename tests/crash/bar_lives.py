@@ -119,7 +119,7 @@ class Bar:
             async with open_device(machine.directory, surroundings=machine.surroundings) as device:
                 await device.open_lane(Lane.MONEY)
                 counter = CheckoutHardware(machine, random.Random(1), lambda green: None)
-                venue = VenueViews(device.views, lambda log_id: log_id.hex())
+                venue = VenueViews(device.views, lambda log_id: log_id.hex(), has_peers=lambda: False)
                 journal = await open_journal(device)
                 left_open = journal.open_intents
                 identity = identity_of(device)

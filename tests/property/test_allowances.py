@@ -32,7 +32,7 @@ def test_queue_needs_one_pin_and_serves_each_wristband_once(tmp_path):
         await till.do("cancel")
         await till.host.present(crew[3])
         await till.do("sale 5", "tap", f"payout override {PIN}")
-        screens = await till.host.present(till.band)
+        screens = await till.tap()
         assert "EUR 25.00 stays as a crew allowance" in screens[-1].text
 
     office = play(tmp_path, scene)

@@ -5,6 +5,7 @@ from contextlib import ExitStack
 import trio
 
 from mesh.core.kinds import Lane
+from mesh.limits import CHECK_TIMEOUT_S
 from reader.chips.image import blank_image
 from tests.property.evening.venue import REGISTERS, Venue, pin_of
 from tests.simulators.shell.checkout import EmulatedWristband
@@ -21,8 +22,16 @@ class Till:
     async def do(self, *steps):
         """Type lines or "tap", none of which may be refused."""
         for step in steps:
-            screens = await (self.host.present(self.band) if step == "tap" else self.host.type(step))
+            screens = await (self.tap() if step == "tap" else self.host.type(step))
             assert not {"refused", "red"} & {screen.event for screen in screens}, self.venue.transcript[-4:]
+
+    async def tap(self):
+        """There is no ledger, so the first tap with the manager's PIN waits until its online check has timed out."""
+        screens = await self.host.present(self.band)
+        if screens[-1].name == "check_needed":
+            await trio.sleep(CHECK_TIMEOUT_S + 1)
+            screens = await self.host.present(self.band)
+        return screens
 
     async def refuses(self, line, reason="a supervisor must"):
         head = await self._head()

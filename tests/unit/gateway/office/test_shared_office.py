@@ -35,7 +35,7 @@ VIEWER |= routes("GET", "/overview /lists /lists/prices.csv /devices /devices/ba
 HELP_DESK = (
     VIEWER | routes("GET", "/ /wristbands /cases /cases/show /backends /job") | routes("POST", "/wristbands/block")
 )
-MANAGER = HELP_DESK | routes("GET", "/lists/person /lists/staff.csv /cases/proof /changes")
+MANAGER = HELP_DESK | routes("GET", "/lists/person /lists/staff.csv /cases/proof /changes /wristbands/pin")
 MANAGER |= routes("POST", "/wristbands/unblock /wristbands/release")
 MANAGER |= routes("POST", "/lists/prices /lists/person /lists/staff /lists/stock")
 MANAGER |= routes("POST", "/lists/menu /lists/sold-out /lists/delivery /lists/count")
