@@ -98,7 +98,12 @@ async def parse_account_command(
             if request.side is not None and (sync := await _sync_replacement(device, card, sighted)):
                 return sync
             order = await _reissue(device, card, sighted(card), is_dispute_recorded=is_recorded)
-            return replace(order, **clearance._asdict())
+            return replace(
+                order,
+                is_overridden=clearance.is_overridden,
+                lacks_proof=clearance.lacks_proof,
+                is_owner_confirmed=clearance.is_owner_confirmed,
+            )
         case ["payout", "override", *pin] | ["pay", "out", "override", *pin]:
             await check_manager_pin(device, "".join(pin))
             return NewOrder(Operation.PAYOUT, 0, is_overridden=True)
