@@ -15,6 +15,7 @@ from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.formats.online_check import CheckVerdict
 from mesh.payments.views.payable import Hold, assess_payable
 from mesh.payments.views.wristbands.number import wristband_number
+from reader.card import record_of
 from reader.display.panels import transient_panel
 from reader.orders.intent import Basket
 from reader.register.last_top_up import find_last_top_up
@@ -179,3 +180,21 @@ def test_ledger_approves_the_record_of_a_cancelled_sale(site, till):
     assert decide(till.view.account(chip.card)) is None
     assert decide(till.view.account(chip.card), is_aborted=True) == CheckDecision(CheckVerdict.ALLOWED, 2000)
     assert till.pay_out(chip)
+
+
+@pytest.mark.parametrize("is_copy", [False, True])
+def test_torn_replacement_that_is_topped_up_as_blank_looks_like_a_copy_and_loses_nothing(site, till, is_copy):
+    """The write either never reached the chip, or did, and a blank copy was topped up. The logs are the same."""
+    other, lost, new = site.reader("Other"), site.top_up(till, 2000), site.world.chip(0)
+    blank, other.is_online = new.clone(), False
+    order_reissue(till, lost, 2000)
+    till.hold(new)
+    site.sync()
+    till.hold(new, **({"away_after_write": True} if is_copy else {"torn_after": 0}))
+    till.cancel()
+    assert other.perform(blank if is_copy else new, Operation.TOP_UP, 500)
+    site.sync(till, other)
+    records = sorted((record_of(written).seq, record_of(written).balance) for _, written in till.view.taps(new.card))
+    assert records == [(1, 500), (1, 2000)] and len(till.view.account(new.card).conflicts) == 1
+    other.is_online = True
+    assert other.reissue(new, site.world.chip(0)) == 2500
