@@ -154,6 +154,8 @@ class Kind(IntEnum):
     """The process that writes this log does not download other sites' sales; telemetry lane."""
     RELEASE = 81
     """The releases that the process that writes this log and its settlement services run; telemetry lane."""
+    OVERRIDE = 82
+    """A manager's PIN stood in for the ledger's approval of a tap, or for the owner's proof; money lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

@@ -70,6 +70,8 @@ from reader.tap.state import (
 from reader.wristbands.amounts import amount_for, is_replaced_wristband
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal, authorise, check_wristband
 from reader.wristbands.order_checks import check_revocation, next_tap
+from reader.wristbands.overrides import find_override
+from reader.wristbands.replacement import with_current_balance
 from reader.wristbands.statement import statement_for_refusal
 from reader.wristbands.ticket_credit import check_load
 from reader.wristbands.torn_tap import TornTapVerdict
@@ -322,6 +324,7 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         return refund or notify(state, TapNotice.NOT_THE_ONE_THAT_PAID, basket)
     if basket.order is not None and (removal := spent_vouchers.remove_spent_vouchers(state, basket.order, context)):
         return removal
+    basket = with_current_balance(basket, presented)
     owed_minor = cash_payouts.owed_minor(basket, presented, context)
     if (sync := cash_payouts.sync_before(basket, presented, owed_minor)) is not None:
         return _charge(replace(state, waiting_payout=basket), sync, read, context)
@@ -356,6 +359,7 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         order=basket.order,
         supplement=tap_supplement(basket),
         adjustment=basket.adjustment,
+        override=find_override(basket, checked),
     )
     pending = phases.IntentPending(draft, presented.view.is_torn, read.began_us)
     if basket.served is not None:

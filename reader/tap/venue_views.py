@@ -55,6 +55,7 @@ from reader.wristbands.interrupted_credits import describe_interrupted_credits
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
 from reader.wristbands.own_money import likely_allowance_minor, possible_allowance_minor
+from reader.wristbands.replacement import later_balance
 from reader.wristbands.statement import MiniStatement, mini_statement
 from reader.wristbands.stolen_keys import may_be_forged, missing_signer
 from reader.wristbands.terms import VenueTerms
@@ -75,6 +76,7 @@ class VenueViews:
         has_peers: Callable[[], bool] = lambda: True,
         *,
         is_metered: bool = False,
+        is_stall: bool = False,
         connection: Callable[[], Connection] = lambda: Connection.ONLINE,
     ) -> None:
         """`now_us` is a monotonic clock. `has_peers` tells whether an online check could be sent now.
@@ -87,6 +89,7 @@ class VenueViews:
         self._has_peers = has_peers
         self._connection = connection
         self._is_metered = is_metered
+        self._is_stall = is_stall
         self._velocity = VelocityTracker()
         self._checks = OnlineCheckTracker()
         self._document: VenueConfig | None = None
@@ -192,6 +195,8 @@ class VenueViews:
             credited_top_ups=credited_top_ups(cards.account(card)),
             omits_sales=self._is_metered,
             may_be_forged=may_be_forged(self._views, record),
+            needs_ledger=not self._is_stall,
+            later_balance=partial(later_balance, self._views, record),
             may_be_paid_by_bank=self._may_be_paid_by_bank,
             duplicate_minor=sum(duplicate.open_minor for duplicate in held_duplicates(self._views.tickets, card)),
             shares_credit=partial(shares_credit, self._views.tickets, card),

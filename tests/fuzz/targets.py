@@ -89,6 +89,7 @@ from mesh.payments.entries.night_mark import (
     decode_night_mark,
     decode_sign_off,
 )
+from mesh.payments.entries.override import Override, Waived, decode_override
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.receipt_print import PrintBody, decode_print
 from mesh.payments.entries.reimbursement import ReimbursementBody, decode_reimbursement
@@ -241,6 +242,12 @@ def _read_release_report(data):
     report = decode_release_report(data)
     assert decode_release_report(report.encode()) == report
     return data
+
+
+def _read_override(data):
+    """Further fields are ignored, so they are copied."""
+    known = decode_array(decode_override(data).encode(), bytes_max=len(data))
+    return encode([*known, *decode_array(data, bytes_max=len(data))[len(known) :]])
 
 
 def _read_kept_top_up(data):
@@ -434,6 +441,11 @@ PLAIN: Final = {
         lambda data: decode_reissue_override(data).encode(),
         (ReissueOverride(bytes(8), 3000, 7).encode(),),
         bytes_max=48,
+    ),
+    "override": Target(
+        _read_override,
+        (Override(bytes(16), Operation.PAYOUT, bytes(8), 3000, 7, Waived.LEDGER).encode(),),
+        bytes_max=96,
     ),
     "kept top-up": Target(
         _read_kept_top_up,

@@ -7,7 +7,9 @@ import trio
 
 from gateway.office.pages.blocks import describe_block
 from mesh.office.state import load_office
+from mesh.payments.formats.currency import Currency
 from mesh.shell.net.network import Endpoint
+from reader.program.stall import make_stall
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.inspected_screen import Gallery, InspectedScreen
 from tests.support.browser.touch_screen import Fingers
@@ -71,3 +73,13 @@ def test_help_desks_pin_replaces_a_blocked_wristband_with_the_ledgers_approval(t
     staff.sees("plain", Headline.BALANCE_TRANSFER)
     till.present("replacement")
     assert till.program.until("green")["balance_minor"] == 2000
+
+
+def test_stall_replaces_by_number_and_pays_out_without_a_pin(tmp_path, stack):
+    trio.run(make_stall, tmp_path / "stall", "Stall", Currency("EUR", 2), ())
+    stall = Reader(tmp_path / "stall", stack)
+    stall.start()
+    number = stall.tap("topup 20", "lost")["wristband"]
+    assert stall.replace(f"reissue {number}", "new")["balance_minor"] == 2000
+    paid = stall.tap("payout", "new")
+    assert (paid["event"], paid["amount_minor"]) == ("green", 2000)

@@ -37,6 +37,7 @@ from mesh.payments.entries.manager_adjustment import MANAGER_ADJUSTMENT, MANAGER
 from mesh.payments.entries.metered import METERED
 from mesh.payments.entries.night import CLOSE, NIGHT_END, WRITE_OFF
 from mesh.payments.entries.night_mark import FIRST_NIGHT, NIGHT_MARK, SIGN_OFF
+from mesh.payments.entries.override import OVERRIDE
 from mesh.payments.entries.reasons import describe_reason
 from mesh.payments.entries.receipt_print import PRINT
 from mesh.payments.entries.reimbursement import BORNE
@@ -77,6 +78,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT, MANAGER_ADJUSTMENT, MANAGER_REFUND),
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, CARD_REFUND, REISSUE_OVERRIDE, PRINT),
+    OVERRIDE,
     *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL, PAYOUT_CORRECTION),
     *(TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT, TICKET_ACK),
     *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS, METERED, RELEASE),

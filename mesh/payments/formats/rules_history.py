@@ -37,7 +37,6 @@ class Rules:
     disputes_single_taps: bool = _since(4)
     keeps_refunded_cases_closed: bool = _since(4)
     serves_keyed_wristbands: bool = _since(4)
-    checks_reissue_codes: bool = _since(4)
 
     has_adjustments: bool = _since(5)
     has_tickets: bool = _since(5)

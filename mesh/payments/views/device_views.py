@@ -56,7 +56,7 @@ from mesh.payments.views.monitoring.shutdowns import ShutdownsView
 from mesh.payments.views.monitoring.urgent_updates import UrgentUpdatesView
 from mesh.payments.views.register.card_refunds import CardRefundsView
 from mesh.payments.views.register.kept_top_ups import KeptTopUpsView
-from mesh.payments.views.register.reissue_overrides import ReissueOverridesView
+from mesh.payments.views.register.overrides import OverridesView
 from mesh.payments.views.register.vouchers import VouchersView
 from mesh.payments.views.sales.running_totals import RunningTotalsView
 from mesh.payments.views.settlement.acknowledgements import AcknowledgementsView
@@ -124,7 +124,7 @@ class DeviceViews:
         self.tickets = TicketsView(self.cards, tables)
         self.card_refunds = CardRefundsView(self.trust, tables)
         self.kept_top_ups = KeptTopUpsView(self.trust, tables)
-        self.reissue_overrides = ReissueOverridesView(tables)
+        self.overrides = OverridesView(tables)
         self.giveaways = GiveawaysView(self.trust, tables)
         self.deposits = DepositsView(root, tables)
         self.totals = RunningTotalsView(root, own_logs, tables)
@@ -177,7 +177,7 @@ class DeviceViews:
             if genesis.certificate.roles & SELLING:
                 self.vouchers.fold(run)
                 self.card_refunds.fold(run)
-                self.reissue_overrides.fold(run)
+                self.overrides.fold(run)
                 self.giveaways.fold(run, genesis)
                 self.deposits.fold(run, genesis)
                 self.totals.fold(run, genesis)

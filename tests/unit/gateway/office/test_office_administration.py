@@ -147,10 +147,9 @@ def test_other_settings_reach_the_configuration(browser, venue):
     page = browser.get("/settings")
     browser.submit(page, "/settings/venue", guest_page="https://guests.example.org", rounding="0.05")
     browser.submit(page, "/settings/zones", zone="forest", minutes="20")
-    assert re.search(r"PIN.*: \d+", browser.submit(page, "/settings/reissue", on="on").text)
     assert "Keyed wristbands: on" in browser.submit(page, "/settings/keys", step="on").text
     shown = tapmesh(venue, "venue", "show")
-    for line in ("guests.example.org", "EUR 0.05", "forest, at least every 20", "needs its access", "wristbands: on"):
+    for line in ("guests.example.org", "EUR 0.05", "forest, at least every 20", "wristbands: on"):
         assert line in shown
 
 
