@@ -67,6 +67,8 @@ def receipt_lines(
 class TopUpReceipts:
     def __init__(self, device: Device, currency: Callable[[], Currency], print_queue: PrintQueue | None) -> None:
         self._device, self._currency, self._print_queue = device, currency, print_queue
+        self.is_at_counter: Callable[[bytes], bool] = lambda card: False
+        """Tells whether a wristband was just tapped. Only then is its code shown: anybody may ask for a receipt."""
 
     async def has_only_top_ups(self) -> bool:
         """Return True if this register has made a top-up, but no sale."""
@@ -86,7 +88,9 @@ class TopUpReceipts:
         if (last := await scan_own_entries(self._device, find_last_top_up)) is None:
             raise RegisterError(_("no top-up has been made at this register yet"))
         top_up, number = last.top_up, wristband_number(last.top_up.record.card)
-        access = self._access(top_up)
+        access, hint = self._access(top_up), ""
+        if access is not None and not self.is_at_counter(top_up.record.card):
+            access, hint = None, _("For a receipt with the access code, tap the wristband first.")
         lines = [*self._lines(last, translate), *_access_lines(access, translate)]
         if prints:
             if self._print_queue is None:
@@ -94,7 +98,7 @@ class TopUpReceipts:
             rows = map(ReceiptRow, _wrap([(transliterate(text), amount) for text, amount in lines]))
             paper = encode_report(rows, "" if access is None else access.link)
             self._print_queue.print(ReportJob(paper, screen, _failure_reply))
-        status = _("Printing.") if prints else ""
+        status = sentences(_("Printing.") if prints else "", hint)
         caption = _("Wristband {number}").format(number=number) if access is None else access.caption
         panel = Panel(
             Light.PLAIN,

@@ -70,6 +70,8 @@ from reader.tap.state import (
 from reader.wristbands.amounts import amount_for, is_replaced_wristband
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal, authorise, check_wristband
 from reader.wristbands.order_checks import check_revocation, next_tap
+from reader.wristbands.overrides import find_override
+from reader.wristbands.replacement import with_current_balance
 from reader.wristbands.statement import statement_for_refusal
 from reader.wristbands.ticket_credit import check_load
 from reader.wristbands.torn_tap import TornTapVerdict
@@ -322,6 +324,7 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         return refund or notify(state, TapNotice.NOT_THE_ONE_THAT_PAID, basket)
     if basket.order is not None and (removal := spent_vouchers.remove_spent_vouchers(state, basket.order, context)):
         return removal
+    basket = with_current_balance(basket, presented)
     match completion.instead_of(basket, presented, context):
         case TapRefusal() as refusal:
             return _decline(state, basket, presented, refusal, context)
@@ -364,6 +367,7 @@ def _start_tap(state: TapState, basket: Basket, read: WristbandRead, context: Ta
         order=basket.order,
         supplement=tap_supplement(basket),
         adjustment=basket.adjustment,
+        override=find_override(basket, checked),
     )
     pending = phases.IntentPending(draft, presented.view.is_torn, read.began_us)
     if basket.served is not None:
