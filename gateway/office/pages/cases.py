@@ -25,7 +25,7 @@ from gateway.office.text.cases import (
 )
 from gateway.office.text.cases_find import read_claims, search_top_ups
 from gateway.office.text.cases_json import Fields, show_document, tap_fields
-from gateway.office.text.charges import charge_lines, replacement_rows, with_late_cash
+from gateway.office.text.charges import charge_lines, replacement_rows, with_excess
 from gateway.office.text.claims import claim_documents
 from gateway.office.text.guest_statement import payout_fields, related_wristbands, word_statement
 from gateway.office.wristband_search import search_wristband
@@ -159,7 +159,7 @@ def show_case(visit: Visit) -> Page:
     with visit.replica() as replica:
         source = stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings)
         document = show_document(source, visit.query.get("case", ""))
-        replacement = with_late_cash(source, document["replacement"]) if document.get("replacement") else None
+        replacement = with_excess(source, document["replacement"]) if document.get("replacement") else None
         questions = questions_of(source, bytes.fromhex((replacement or document["cases"][0])["card"]))
         taps = TapWording(source, {bytes.fromhex(case["card"]) for case in document["cases"]})
     context = {"cases": document["cases"], "questions": {question.id: question for question in questions}}

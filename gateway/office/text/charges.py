@@ -8,9 +8,9 @@ from mesh.payments.formatting.labels import format_time
 from mesh.payments.formatting.table import format_table
 from mesh.payments.views.wristbands.cases import CaseSource
 from mesh.payments.views.wristbands.charges import ChargeDraft, awaits_unblock
-from mesh.payments.views.wristbands.late_cash import cash_above_cap_minor
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.replacements import assess_replaced, guests_cap_minor
+from mesh.payments.views.wristbands.questions import standard_excess_minor
+from mesh.payments.views.wristbands.replacements import assess_replaced
 
 
 def replacement_fields(source: CaseSource, card: bytes) -> dict[str, Any] | None:
@@ -47,14 +47,12 @@ def replacement_fields(source: CaseSource, card: bytes) -> dict[str, Any] | None
     }
 
 
-def with_late_cash(source: CaseSource, fields: dict[str, Any]) -> dict[str, Any]:
-    """Suggest what the page's standard answer charges. Unlike the command's, it includes cash above the cap."""
-    cards, config = source.wristband_source().cards, source.document()
-    replaced = assess_replaced(cards, bytes.fromhex(fields["card"]))
-    assert replaced is not None and config is not None
-    cash_minor = cash_above_cap_minor(replaced, guests_cap_minor(cards, replaced.card, config.caps.copy_minor))
-    suggested_minor = min(replaced.maximum_minor, replaced.suggested_minor + cash_minor)
-    return {**fields, "suggested_minor": suggested_minor, "cash_above_cap_minor": cash_minor}
+def with_excess(source: CaseSource, fields: dict[str, Any]) -> dict[str, Any]:
+    """Suggest what the page's standard answer charges. Unlike the command's, it includes what is above the cap."""
+    replaced = assess_replaced(source.wristband_source().cards, bytes.fromhex(fields["card"]))
+    assert replaced is not None
+    excess_minor = min(replaced.maximum_minor - replaced.suggested_minor, standard_excess_minor(source, replaced))
+    return {**fields, "suggested_minor": replaced.suggested_minor + excess_minor, "excess_minor": excess_minor}
 
 
 def replacement_rows(fields: dict[str, Any], money: Callable[[int], str]) -> list[tuple[str, str, str, str]]:

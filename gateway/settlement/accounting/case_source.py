@@ -41,6 +41,9 @@ class LedgerCases:
     def doubts(self, card: bytes) -> Doubts:
         return NO_DOUBTS
 
+    def is_replaced_by_override(self, card: bytes) -> bool:
+        return False
+
     def genesis(self, log: int) -> Genesis:
         return self._geneses[log]
 

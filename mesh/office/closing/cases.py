@@ -35,7 +35,6 @@ from mesh.payments.views.wristbands.answers import draft_answer, refused_clones,
 from mesh.payments.views.wristbands.cases import Branch
 from mesh.payments.views.wristbands.charges import ChargeDraft
 from mesh.payments.views.wristbands.hidden_clones import find_hidden_forks
-from mesh.payments.views.wristbands.late_cash import cash_in_charge_minor, charged_cash_minor
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
 from mesh.payments.views.wristbands.reimbursements import gross_debit
@@ -106,19 +105,18 @@ class _CaseDrafter:
                 reason = _("It stays open: {reason}.").format(reason=message_of(refusal))
                 yield replace(row, chosen=OPEN, detail=sentences(row.detail, reason))
                 return
-            if answer.charge is not None:
-                row = self._name_cash(row, answer.charge)
+            if answer.charge is not None and row.chosen == question.standard:
+                row = self._name_excess(row, answer.charge)
             entries = case_entries(answer.decision, answer.charge, self._night)
             yield replace(row, entries=entries, guest_minor=answer.guest_minor)
 
-    def _name_cash(self, row: Outcome, charge: ChargeDraft) -> Outcome:
-        cash_minor = cash_in_charge_minor(self._cards, charge.replaced, charge.amount_minor)
-        added_minor = cash_minor - charged_cash_minor(self._cards, charge.replaced.card)
-        if added_minor <= 0:
+    def _name_excess(self, row: Outcome, charge: ChargeDraft) -> Outcome:
+        if (excess_minor := charge.amount_minor - charge.replaced.suggested_minor) <= 0:
             return row
-        amount = self._config.currency.format(added_minor)
-        note = _("The guest bears {amount} of a cash payout that may have been a finder's.")
-        return replace(row, detail=sentences(row.detail, note.format(amount=amount)))
+        note = _("{amount} is above the cap. By default the guest is charged for it, although it may be a finder's.")
+        return replace(
+            row, detail=sentences(row.detail, note.format(amount=self._config.currency.format(excess_minor)))
+        )
 
     def _next_question(self, card: bytes, asked: set[str]) -> Question | None:
         for question in questions_of(self._source, card):

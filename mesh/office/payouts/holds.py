@@ -21,9 +21,9 @@ from mesh.payments.views.payable import HOLD_TEXTS, Hold, Payable, assess_payabl
 from mesh.payments.views.plain_balances import PlainBalances
 from mesh.payments.views.tickets.duplicates import all_duplicates, duplicates_on, holders_of
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
+from mesh.payments.views.wristbands.above_cap import charged_cash_minor
 from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
-from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import (
     current_replacements,

@@ -83,7 +83,7 @@ class Station:
         self.node, self.views, self.own_logs = process.node, process.views, process.own_logs
         self.trust, self.cards, self.devices = self.views.trust, self.views.cards, self.views.devices
         self.venue = self.views.venue
-        self.surroundings = SimpleNamespace(unix_ms=process.wall_ms)
+        self.surroundings = SimpleNamespace(unix_ms=process.wall_ms, in_thread=_call)
         process.clock_offset_ms = self.clock_offset_ms
         process.start()
         if self.certificate.roles & SELLING:
@@ -226,6 +226,10 @@ class Station:
         for seq in range(first_seq, min(last_seq, self.held_seq(log_id)) + 1):
             for entry in self.process.store_of(log_id).read_at(log_id, seq):
                 yield validate_batch(log_id, [entry])
+
+
+async def _call[Result](work: Callable[[], Result]) -> Result:
+    return work()
 
 
 def complete[Result](command: Coroutine[object, None, Result]) -> Result:

@@ -8,6 +8,7 @@ from typing import Final
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.entries.staff import SALT_BYTES, hash_pin
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
 from mesh.testing.venue_sim.wristband import CARD_ID_KEY
@@ -22,6 +23,7 @@ CUP_DEPOSIT: Final = 2_00
 TILL_CAP: Final = 10_000_00
 """High enough to pay out or reissue any balance in one tap."""
 MAC_KEY: Final = bytes(range(16))
+MANAGERS_PIN: Final = "20310714"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +48,11 @@ def _enrol() -> dict[str, EnrolledDevice]:
     roles |= {f"{name}/2": held for name, held in roles.items() if Role.READER in held}  # Replacements.
     authority = VenueAuthority("People")
     return {name: authority.device(name.removesuffix("/2"), *held) for name, held in roles.items()}
+
+
+@cache
+def _stored_pin() -> bytes:
+    return bytes(SALT_BYTES) + hash_pin(MANAGERS_PIN, bytes(SALT_BYTES))
 
 
 def publish_configuration(office: Station, limits: ConfiguredLimits, mac_key: bytes | None = None) -> None:
@@ -76,9 +83,13 @@ class Venue(Network):
             payout_cap_minor=TILL_CAP,
         )
         publish_configuration(self.office, limits, MAC_KEY)
+        self.configure(ConfigEdit(override_pin=_stored_pin()))
         devices = [*(station.enrolled for station in self.readers), self.service.enrolled]
         self.publish(Kind.DEVICE, *(device.certificate.der for device in devices))
         self.sync()
+
+    def reaches_ledger(self, station: Station) -> bool:
+        return self.has_uplink and station.zone == self.office.zone
 
     def publish(self, kind: Kind, *bodies: bytes) -> None:
         """Append control entries at the office."""

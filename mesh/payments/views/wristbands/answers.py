@@ -9,10 +9,10 @@ from mesh.core.kinds import Operation
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.wristbands.above_cap import above_cap_minor, unseen_minor
 from mesh.payments.views.wristbands.account import Basis, WristbandAccount, index_by_record_read
 from mesh.payments.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, build_case, select_branch
 from mesh.payments.views.wristbands.charges import ChargeDraft, draft_transfers
-from mesh.payments.views.wristbands.late_cash import cash_above_cap_minor, unseen_cash_minor
 from mesh.payments.views.wristbands.late_purchases import ancestry
 from mesh.payments.views.wristbands.other_hands import choose_guest_branch
 from mesh.payments.views.wristbands.preview import preview_balance
@@ -23,7 +23,6 @@ from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced, guests_cap_minor
 from mesh.payments.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_closure, draft_decision
 from mesh.payments.views.wristbands.use_after_block import UseAfterBlock
-from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,7 +218,7 @@ def _add_charge(
     replaced = assess_replaced(wristbands.cards, card, account)
     if replaced is None:
         return AnswerDraft(decision, None, {card: preview_balance(wristbands, card, {card: account})})
-    cash_minor = cash_above_cap_minor(replaced, config.caps.copy_minor)
+    excess_minor = above_cap_minor(replaced, config.caps.copy_minor, is_overridden=source.is_replaced_by_override(card))
     if choice == Choice.FINDER:
         if decision is None and replaced.netted_minor:
             raise CannotResolve("a late credit pays for these purchases. Reimburse them in the old wristband's history")
@@ -230,13 +229,13 @@ def _add_charge(
         # Only an earlier decision can have waived purchases. This one must not.
         as_decided_before = replace(account, decisions=source.account(card).decisions)
         standard_minor = replace(replaced, account=as_decided_before).standard_minor
-        without_cash_minor = min(standard_minor, replaced.suggested_minor)
-        cash_minor = min(cash_minor, _unwaived_cash_minor(wristbands.cards, card))
-        charge_minor = max(standard_minor, min(replaced.maximum_minor, without_cash_minor + cash_minor))
+        within_cap_minor = min(standard_minor, replaced.suggested_minor)
+        excess_minor = min(excess_minor, _unwaived_minor(source, card))
+        charge_minor = max(standard_minor, min(replaced.maximum_minor, within_cap_minor + excess_minor))
     else:
         if choice != Choice.BY_TIME:  # That answer replaces any waiver.
-            cash_minor = min(cash_minor, _unwaived_cash_minor(wristbands.cards, card))
-        charge_minor = min(replaced.maximum_minor, replaced.suggested_minor + cash_minor)
+            excess_minor = min(excess_minor, _unwaived_minor(source, card))
+        charge_minor = min(replaced.maximum_minor, replaced.suggested_minor + excess_minor)
     accepted_minor = replaced.netted_minor
     if question.topic is not Topic.REPLACEMENT:
         accepted_minor -= replaced.undecided_netted_minor
@@ -244,9 +243,10 @@ def _add_charge(
     return AnswerDraft(decision, charge, charge.balances)
 
 
-def _unwaived_cash_minor(cards: Wristbands, card: bytes) -> int:
-    """Return the payouts that no manager has seen, and what an earlier charge took for the guest's."""
-    replaced = assess_replaced(cards, card)
+def _unwaived_minor(source: CaseSource, card: bytes) -> int:
+    """Return the capped spending that no manager has seen, and what an earlier charge took for the guest's."""
+    replaced = assess_replaced(source.wristband_source().cards, card)
     assert replaced is not None
     review = latest_review(replaced.account)
-    return unseen_cash_minor(replaced) + (0 if review is None else review.accepted_minor)
+    accepted_minor = 0 if review is None else review.accepted_minor
+    return unseen_minor(replaced, is_overridden=source.is_replaced_by_override(card)) + accepted_minor

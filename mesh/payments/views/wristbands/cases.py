@@ -88,6 +88,10 @@ class CaseSource(Protocol):
         """Return the other reasons to think that a tap was not the owner's, if this source has the evidence."""
         ...
 
+    def is_replaced_by_override(self, card: bytes) -> bool:
+        """Return True if this source knows that a manager's PIN stood in for the ledger's approval of its reissue."""
+        ...
+
     def genesis(self, log: int) -> Genesis: ...
 
     def entries_at(self, log: int, seq: int, last_seq: int | None = None) -> Iterable[Entry]:

@@ -8,9 +8,9 @@ from typing import Final
 from mesh.messages import _
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.views.wristbands.above_cap import above_cap_minor, charged_cash_minor, unseen_minor
 from mesh.payments.views.wristbands.cases import CaseSource, DoubleSpendCase, NoSuchCase, cases_of
 from mesh.payments.views.wristbands.decisions import unblocking_decisions
-from mesh.payments.views.wristbands.late_cash import cash_above_cap_minor, charged_cash_minor, unseen_cash_minor
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.other_hands import case_before
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
@@ -96,7 +96,7 @@ def questions_of(source: CaseSource, card: bytes) -> list[Question]:
     """Return a wristband's questions, answered or not. A case comes before those within its branches."""
     cards = source.wristband_source().cards
     replaced = assess_replaced(cards, card)
-    needs_charge = replaced is not None and (replaced.needs_decision or _has_undecided_cash(source, replaced))
+    needs_charge = replaced is not None and (replaced.needs_decision or _has_undecided_excess(source, replaced))
     cases = sorted(cases_of(source, card), key=lambda case: -sum(len(branch.records) for branch in case.branches))
     questions = [_ask_which_replacement(cards, case) for case in cases if case.is_double_reissue]
     if any(question.is_open for question in questions):
@@ -116,11 +116,17 @@ def questions_of(source: CaseSource, card: bytes) -> list[Question]:
     return questions
 
 
-def _has_undecided_cash(source: CaseSource, replaced: ReplacedAccount) -> bool:
-    if not unseen_cash_minor(replaced) or (config := source.document()) is None:
-        return False
-    cards = source.wristband_source().cards
-    return cash_above_cap_minor(replaced, guests_cap_minor(cards, replaced.card, config.caps.copy_minor)) > 0
+def standard_excess_minor(source: CaseSource, replaced: ReplacedAccount) -> int:
+    """Return what the standard answer charges for spending above the guest's cap."""
+    if (config := source.document()) is None:
+        return 0
+    cap_minor = guests_cap_minor(source.wristband_source().cards, replaced.card, config.caps.copy_minor)
+    return above_cap_minor(replaced, cap_minor, is_overridden=source.is_replaced_by_override(replaced.card))
+
+
+def _has_undecided_excess(source: CaseSource, replaced: ReplacedAccount) -> bool:
+    is_overridden = source.is_replaced_by_override(replaced.card)
+    return unseen_minor(replaced, is_overridden=is_overridden) > 0 and standard_excess_minor(source, replaced) > 0
 
 
 def ask_about_block(source: CaseSource, card: bytes) -> Question | None:

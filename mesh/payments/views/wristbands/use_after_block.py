@@ -19,9 +19,9 @@ from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import Transaction
+from mesh.payments.views.wristbands.above_cap import charged_minor
 from mesh.payments.views.wristbands.account import index_by_record_read, walk_branch
 from mesh.payments.views.wristbands.allowance import is_allowance
-from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 from mesh.payments.views.wristbands.reimbursements import gross_debit, reimbursable_minor, reimbursed_minor
 from mesh.payments.views.wristbands.replacements import assess_replaced
@@ -118,4 +118,4 @@ def unreimbursed_minor(cards: Wristbands, card: bytes, blocked_ms: int | None, d
     taps += [tap for tap in account.counted if (tap.author, tap.voided) in sales]
     overdraft_minor = max(0, -account.balance_minor)  # The venue bears it.
     borne_minor = reimbursable_minor(account, taps) - reimbursed_minor(account) - overdraft_minor
-    return max(borne_minor, charged_cash_minor(cards, card))
+    return max(borne_minor, charged_minor(cards, card))

@@ -7,6 +7,7 @@ from typing import Final
 from mesh.core.kinds import Operation
 from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.formats.access_code import access_code, derive_access_key
 from mesh.payments.views.register.voucher_number import make_voucher_number
 from reader.payments.handler import Pay
 from reader.register.last_top_up import find_last_top_up
@@ -19,7 +20,7 @@ from tests.simulators.people.money.festival import Festival, action
 from tests.simulators.people.money.steps import Step, pick
 from tests.simulators.people.station import Chip, Station, complete
 from tests.simulators.people.truth import Flow, Wristband, euros
-from tests.simulators.people.venue import MAC_KEY, PER_TAP_CAP
+from tests.simulators.people.venue import MAC_KEY, MANAGERS_PIN, PER_TAP_CAP
 
 ANSWERS: Final = (None, Served(), NotServed())
 """What staff say about a cancelled top-up."""
@@ -150,7 +151,12 @@ def _cancel_split_order(festival: Festival, step: Step, cash: int) -> list[Scree
 
 @action
 def pay_out(festival: Festival, step: Step) -> None:
-    place_order(festival, festival.till(step), step, NewOrder(Operation.PAYOUT, 0))
+    place_order(festival, festival.till(step), step, NewOrder(Operation.PAYOUT, 0, is_overridden=_has_manager(step)))
+
+
+def _has_manager(step: Step) -> bool:
+    """A manager mostly comes to a till that cannot ask the ledger, and believes whoever is there."""
+    return step.choice % 12 < 11
 
 
 @action
@@ -192,8 +198,13 @@ def replace_again(festival: Festival, step: Step) -> None:
 def _reissue(festival: Festival, step: Step, band: Wristband, suffix: str = "") -> None:
     """The guest keeps the new wristband even if the write was torn."""
     person, till = festival.person(step), festival.till(step)
-    if band in festival.replacement_pins:
+    is_overridden = not festival.venue.reaches_ledger(till) and _has_manager(step)
+    if is_overridden:
+        suffix += f" override {MANAGERS_PIN}"
+    elif band in festival.replacement_pins:
         suffix += f" override {festival.replacement_pins[band]}"
+    else:
+        suffix += f" code {access_code(derive_access_key(MAC_KEY), festival.counters.cards[band])}"
     if order := type_command(festival, till, f"reissue {festival.number(band)}{suffix}", None):
         festival.story.append(f"{till.name} types 'reissue {band.name}{suffix}'")
         if order.card:  # The screen asks for the replacement by its number.
@@ -206,6 +217,7 @@ def _reissue(festival: Festival, step: Step, band: Wristband, suffix: str = "") 
         if any(not deal.is_cancelled for deal in person.guest.deals[before:]):
             band.replaced_at = band.replaced_at or festival.venue.knowledge.now
             band.replaced_by = chip.wristband
+            band.is_replaced_by_override |= is_overridden
             person.chips[:] = [*(other for other in person.chips if other.wristband is not band), chip]
         else:
             person.wristbands.pop()

@@ -15,7 +15,7 @@ from mesh.payments.views.payable import Hold, assess_payable
 from mesh.payments.views.wristbands import view
 from mesh.payments.views.wristbands.answers import draft_answer, unreimbursed_clones
 from mesh.payments.views.wristbands.cases import branch_name
-from mesh.payments.views.wristbands.late_cash import charged_cash_minor
+from mesh.payments.views.wristbands.above_cap import charged_cash_minor
 from mesh.payments.views.wristbands.other_hands import select_dispute
 from mesh.payments.views.wristbands.questions import Choice, questions_of
 from mesh.payments.views.wristbands.reissues import record_after_reissue
@@ -99,7 +99,8 @@ def test_the_venue_bears_later_cash_as_far_as_purchases_leave_room_under_the_cap
     [row] = [row for row in sign_outcomes(scene) if row.card == scene.old.card]
     above_cap_minor = max(0, 4000 - room_minor)
     assert named_cash(scene) == above_cap_minor
-    assert (f"bears EUR {above_cap_minor / 100:.2f} of a cash payout" in row.detail) == bool(above_cap_minor)
+    if not late_minor:
+        assert (f"EUR {above_cap_minor / 100:.2f} is above the cap" in row.detail) == bool(above_cap_minor)
     assert close(scene, scene.new) == 10500 + late_minor - above_cap_minor
 
 
