@@ -6,6 +6,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from mesh.core.bundle_key import key_id
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.staff import SALT_BYTES, hash_pin
@@ -83,7 +84,7 @@ class Venue(Network):
             payout_cap_minor=TILL_CAP,
         )
         publish_configuration(self.office, limits, MAC_KEY)
-        self.configure(ConfigEdit(override_pin=_stored_pin()))
+        self.configure(ConfigEdit(override_pin=_stored_pin(), card_key_id=key_id(MAC_KEY)))
         devices = [*(station.enrolled for station in self.readers), self.service.enrolled]
         self.publish(Kind.DEVICE, *(device.certificate.der for device in devices))
         self.sync()
