@@ -16,6 +16,7 @@ from mesh.core.bundle_key import BOX_BYTES, KeyName, encode_sealed_keys
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.payments.entries.aborted_credit import encode_aborted_credit
+from mesh.payments.entries.aborted_write import AbortedWrite
 from mesh.payments.entries.adjustment import Adjustment, CreditReason
 from mesh.payments.entries.allowance_notice import NOTICE_BODY
 from mesh.payments.entries.backend import (
@@ -24,6 +25,7 @@ from mesh.payments.entries.backend import (
 from mesh.payments.entries.bank_payout import ReversalReason
 from mesh.payments.entries.card_refund import CardRefund, RefundState
 from mesh.payments.entries.case_decision import CaseAction, CaseDecision
+from mesh.payments.entries.completed_top_up import CompletedTopUp
 from mesh.payments.entries.confirmation import encode_confirmation
 from mesh.payments.entries.device_return import DeviceReturn
 from mesh.payments.entries.end import UnfinishedTap
@@ -33,18 +35,21 @@ from mesh.payments.entries.kept_top_up import KeptTopUp
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Purchase, Reason
 from mesh.payments.entries.metered import METERED_BODY
 from mesh.payments.entries.night_mark import FirstNight
+from mesh.payments.entries.override import Override, Waived
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.reissue_override import ReissueOverride
 from mesh.payments.entries.release import UNSTATED, Release, ReleaseReport
 from mesh.payments.entries.sighting import encode_sighting
 from mesh.payments.entries.staff import Cashier, StaffList
+from mesh.payments.entries.stock_count import DeviceMark, StockCount
 from mesh.payments.entries.supplement import Supplement
 from mesh.payments.entries.takings import CashAndCard, ReceivedTakings
 from mesh.payments.entries.ticket import TicketList
 from mesh.payments.entries.top_up_credit import TopUpCredit
 from mesh.payments.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
+from mesh.payments.entries.unattributed import Unattributed
 from mesh.payments.entries.wristband_block import WristbandBlock
-from mesh.payments.entries.wristband_record import key_id, record_hash
+from mesh.payments.entries.wristband_record import RECORD_BYTES, key_id, record_hash
 from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.offline_limits import Limit
@@ -199,6 +204,42 @@ def kept_top_ups():
     tap = UnfinishedTap(bytes(16), Operation.TOP_UP, 2000, bytes(8))
     till.append(Kind.KEPT_TOP_UP, KeptTopUp(tap, PaymentMethod.CASH).encode())
     return [as_history(VENUE, [LogWriter(BARS[0]), till])]
+
+
+def overrides():
+    till = LogWriter(TILL)
+    till.append(Kind.OVERRIDE, Override(bytes(16), Operation.PAYOUT, bytes(8), 3000, 7, Waived.LEDGER).encode())
+    return [as_history(VENUE, [LogWriter(BARS[0]), till])]
+
+
+def completed_top_ups():
+    till, control, band = LogWriter(TILL), LogWriter(TILL, Lane.CONTROL), Wristband(VENUE, 0)
+    band.issue(till, 1000)
+    tap = UnfinishedTap(bytes(16), Operation.TOP_UP, 2000, band.card)
+    till.append(Kind.KEPT_TOP_UP, KeptTopUp(tap, PaymentMethod.CASH).encode())
+    control.append(Kind.COMPLETED_TOP_UP, CompletedTopUp(tap.tap_id, band.card, 2000, TILL.certificate.serial).encode())
+    return [as_history(VENUE, [LogWriter(BARS[0]), till, control, checkpoints.office_log([])])]
+
+
+def aborted_writes():
+    till, bar, band = LogWriter(TILL), LogWriter(BARS[0]), Wristband(VENUE, 0)
+    band.issue(till, 1000)
+    sale = band.propose(bar.device, Operation.SALE, 300)
+    bar.append(Kind.ABORTED_WRITE, AbortedWrite(sale.written[:RECORD_BYTES], -300).encode())
+    bar.abort(sale.tap_id, sale.written)
+    return [as_history(VENUE, [bar, till])]
+
+
+def stock_counts():
+    office, marks = checkpoints.office_log([]), {BARS[0].certificate.serial: DeviceMark(900)}
+    office.append(Kind.STOCK_COUNT, StockCount(1000, {("bar", 1): 70}, {}, marks, frozenset()).encode())
+    return [as_history(VENUE, [LogWriter(BARS[0]), office])]
+
+
+def unattributed_money():
+    office = checkpoints.office_log([])
+    office.append(Kind.UNATTRIBUTED, Unattributed(None, 1000, 5000).encode())
+    return [as_history(VENUE, [LogWriter(TILL), office])]
 
 
 def giveaways():
@@ -393,6 +434,11 @@ SOURCES = (
     kept_top_ups,
     metered_processes,
     reported_releases,
+    overrides,
+    completed_top_ups,
+    aborted_writes,
+    stock_counts,
+    unattributed_money,
 )
 
 if __name__ == "__main__":

@@ -13,9 +13,9 @@ from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.views.payable import Hold, assess_payable
 from mesh.payments.views.wristbands import view
+from mesh.payments.views.wristbands.above_cap import charged_cash_minor
 from mesh.payments.views.wristbands.answers import draft_answer, unreimbursed_clones
 from mesh.payments.views.wristbands.cases import branch_name
-from mesh.payments.views.wristbands.above_cap import charged_cash_minor
 from mesh.payments.views.wristbands.other_hands import select_dispute
 from mesh.payments.views.wristbands.questions import Choice, questions_of
 from mesh.payments.views.wristbands.reissues import record_after_reissue
