@@ -17,6 +17,11 @@ from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.workplaces import adjusted_bar
 
 
+def is_short_by(shortage_minor: int, amount_minor: int) -> bool:
+    """Few counts are exact, so one lacks an amount if its shortage is within a tenth of that."""
+    return 10 * abs(shortage_minor - amount_minor) <= amount_minor
+
+
 def repayment_subject(first_credit: ManagerAdjustment) -> bytes:
     """Return the subject of the correction that takes this credit from the wristband which it replaced."""
     return hashlib.sha256(b"replacement" + first_credit.subject).digest()[:HASH_PREFIX_BYTES]

@@ -1,6 +1,5 @@
 """A torn top-up counts once, whoever completes it. Till A tears it, and `refund=200` is a credit of 20.00."""
 
-from functools import partial
 
 import pytest
 
@@ -8,15 +7,20 @@ from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.office.closing.plan import plan_closing
 from mesh.payments.entries.completed_top_up import CompletedTopUp
+from mesh.payments.entries.end import UnfinishedTap
+from mesh.payments.entries.kept_top_up import KeptTopUp
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.views.night.assemble import night_report
 from reader.display import lines
 from reader.tap.commands import NewOrder
-from reader.tap.events import Green
+from reader.tap.events import Arm, Green
 from reader.wristbands.interrupted_credits import find_interrupted_credits
 from tests.simulators.people.money import closing
 from tests.simulators.people.money.scenes import after, play
 from tests.simulators.people.money.search import parse_history, run_history
 from tests.simulators.people.money.steps import Step
 from tests.simulators.people.station import complete
+from tests.simulators.people.venue import TILL_CAP
 
 pytestmark = pytest.mark.full
 
@@ -93,11 +97,22 @@ def test_completion_leaves_nothing_to_decide_and_both_drawers_exact():
 
 def test_top_up_that_is_entered_again_at_its_till_is_completed_and_a_further_one_is_new():
     with after(KEPT) as event:
-        order = partial(event.counters.order, event.till(Step("")), event.person(Step("")), newest(event))
-        first = order(NewOrder(Operation.TOP_UP, 50_00))
+        till, guest, top_up = event.till(Step("")), event.person(Step("")), NewOrder(Operation.TOP_UP, 50_00)
+        till.enter(Arm(top_up.to_basket(event.counters.nonce(), 0)))
+        first = event.counters.tap(till, guest, newest(event))
         assert "interrupted payment" in lines.fields(first)[1]["warning"] and chip_minor(event) == 60_00
-        second = order(NewOrder(Operation.TOP_UP, 50_00))
+        second = event.counters.order(till, guest, newest(event), top_up)
         assert isinstance(second, Green) and not second.warning and owed_minor(event) == 110_00
+
+
+@pytest.mark.parametrize("euros", [10_000, 10_001])
+def test_completions_beyond_the_caps_are_reported(euros):
+    with after("top_up=10") as event:
+        till, tap = event.till(Step("")), UnfinishedTap(bytes(16), Operation.TOP_UP, 100 * euros, card_of(event))
+        complete(till.append(Lane.MONEY, Kind.KEPT_TOP_UP, KeptTopUp(tap, PaymentMethod.CASH).encode()))
+        play(event, "check_balance")
+        warned = [problem.subject for problem in night_report(event.office, 0).problems if "kept" in problem.code]
+    assert warned == ["Till A"] * (100 * euros > TILL_CAP)
 
 
 def test_short_drawer_rejects_a_completed_top_up():

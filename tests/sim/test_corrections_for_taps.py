@@ -66,6 +66,22 @@ def test_credit_for_a_torn_top_up_counts_once(later):
         assert closed_euros(event) == 70
 
 
+@pytest.mark.parametrize("euros", [20, 30])
+def test_credit_for_an_unseen_tap_and_a_torn_top_up_of_its_till_both_count(euros):
+    with after(f"{TORN} lose@B write_off") as event:
+        draft = request(event, euros)
+        _tap, register, _no_tap = choices(event, draft)
+        assert event.adjust("adjust correct", partial(draft, replaces=register))
+        assert closed_euros(event) == 70 + euros
+
+
+def test_credit_for_an_unseen_tap_waits_for_the_known_ones():
+    with after("top_up=50 partition@B top_up@B=20 lose@B buy=1") as event:
+        draft = request(event, 30)
+        with pytest.raises(CannotAdjust, match="another tap is undecided"):
+            draft(event.office, replaces="Till B")
+
+
 def test_credit_for_a_known_tap_must_have_its_amount():
     with after(TORN) as event:
         draft = request(event, 25)

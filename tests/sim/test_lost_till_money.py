@@ -62,10 +62,11 @@ APPROVED = "top_up=300 lose_wristband ask_at_till@B!x"
 
 def test_approved_replacement_is_paid_once():
     with after(f"{APPROVED} lose@B buy=5 write_off#1") as event:
-        assert [row.chosen for row in close(event).outcomes] == ["accept", "replaced"]
+        assert [row.chosen for row in close(event).outcomes] == ["accept", "open"]
+        enter_totals(event, 300)
+        assert [row.chosen for row in settle(event).outcomes] == ["replaced"]
         claim_all(event)
         assert paid_euros(event) == 295
-        enter_totals(event, 300)
         journal = read_journal(event.office)
         assert journal.totals.surplus_minor(journal.totals.stated.received) == 0
 
@@ -73,6 +74,8 @@ def test_approved_replacement_is_paid_once():
 def test_approved_replacement_counts_once_when_the_till_is_found():
     with after(f"{APPROVED} lose@B buy=5 write_off#1") as event:
         close(event)
+        enter_totals(event, 300)
+        settle(event)
         play(event, "find")
         close(event)
         assert [
@@ -86,6 +89,15 @@ def test_approval_is_released_if_no_wristband_shows_the_replacement():
         claim_all(event)
         enter_totals(event, 340)
         assert paid_euros(event) == 335
+
+
+def test_strangers_equal_top_up_takes_nothing_from_a_cancelled_replacement():
+    with after("top_up=20 lose_wristband ask_at_till@B!cx Bob.top_up@B=20 lose@B Bob.buy=1 write_off#1") as event:
+        close(event)
+        enter_totals(event, 40)
+        assert [row.chosen for row in settle(event).outcomes] == ["release"]
+        claim_all(event)
+        assert paid_euros(event) == 39
 
 
 # -- One by override ---------------------------------------------------------------------------------------------------
@@ -154,7 +166,7 @@ def test_first_credit_above_the_cap_waits_for_its_money_or_the_manager():
 
 
 @pytest.mark.parametrize(
-    ("received", "chosen", "euros"), [(800, "release", 300), (500, "paid", 0), (495, "paid", 0), (0, "release", 300)]
+    ("received", "chosen", "euros"), [(800, "release", 300), (500, "paid", 0), (495, "paid", 0), (600, "release", 300)]
 )
 def test_reservation_is_released_unless_the_count_lacks_it(received, chosen, euros):
     with after("top_up=300 Bob.top_up=250 Bob.top_up=250 pay_out@B!x lose@B write_off#1 claim") as event:
@@ -163,6 +175,13 @@ def test_reservation_is_released_unless_the_count_lacks_it(received, chosen, eur
         assert [row.chosen for row in settle(event).outcomes] == [chosen]
         assert paid_euros(event) == euros
         assert list(find_undecided(event.office, event.claims).values()) == ([] if euros else [300_00])
+
+
+def test_two_reserved_payouts_are_not_released_while_both_are_missing():
+    with after("top_up=300 Bob.top_up=200 Bob.pay_out@B!x pay_out@A!x lose@A lose@B write_off#1") as event:
+        close(event)
+        enter_totals(event, 0)
+        assert "release" not in {row.chosen for row in settle(event).outcomes}
 
 
 # -- A stolen register -------------------------------------------------------------------------------------------------

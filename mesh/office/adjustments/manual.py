@@ -9,7 +9,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import SELLING, Role
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, make_plan
-from mesh.office.adjustments.purpose import NO_TAP, find_known_taps, post_instead, require_purpose
+from mesh.office.adjustments.purpose import NO_TAP, find_known_taps, post_instead, require_posted, require_purpose
 from mesh.office.payouts.planning import event_config
 from mesh.office.sign_off import check_reason
 from mesh.office.traders.book import TraderBook
@@ -137,6 +137,7 @@ def _plan_for_tap(
     device, _bar = _find_register(holdings, replaces)
     if draft.serial not in {None, device.serial}:
         raise CannotAdjust(f"a correction with {register} cannot replace a tap at {device.name}")
+    require_posted(holdings, known, device)
     if not register and draft.wristband_minor > 0 and Role.TILL in device.roles:
         # That till took the guest's money. At the venue's cost, the money would also remain as a surplus.
         draft, register = replace(draft, top_ups_minor=draft.wristband_minor), replaces

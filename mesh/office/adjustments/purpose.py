@@ -88,6 +88,21 @@ def require_purpose(holdings: Holdings, known: Mapping[str, KnownTaps], correcti
         raise PurposeNeeded({**choices, NO_TAP: "No tap. It is a gift, or corrects something else."})
 
 
+def require_posted(holdings: Holdings, known: Mapping[str, KnownTaps], device: DeviceCertificate) -> None:
+    """Refuse a stand-in while its register has undecided taps, because accepting those would end it."""
+    for taps in known.values():
+        for draft in taps.drafts:
+            decided = {signed.body.subject for signed in holdings.views.cards.account(draft.card).adjustments}
+            if (
+                draft.serial in {None, device.serial}
+                and draft.gap != UNFINISHED_TOP_UP
+                and draft.subject not in decided
+            ):
+                raise CannotAdjust(
+                    f"another tap is undecided. {taps.detail} First ", SettleDoubts(), ". Nothing was changed"
+                )
+
+
 def _lost_registers(holdings: Holdings, correction: ManagerAdjustment) -> list[DeviceCertificate]:
     return [device for device, _since in lost_devices(holdings) if correction.serial in {None, device.serial}]
 

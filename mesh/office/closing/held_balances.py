@@ -1,7 +1,7 @@
 """The standard outcomes of what else holds a balance back (spec/closing.md, "Held balances").
 
 * An online check reserves money until its tap arrives. If none ever does, the guest gets it back: no entry charged it.
-* But a lost till's approved replacement has happened if a new wristband shows its credit. The old one gives that up.
+* But a lost till's approved replacement has happened if a new wristband shows its credit, and the count lacks it.
 * Ticket credit that was loaded twice, or cancelled, is taken back as far as the balance goes. Nobody paid for it.
 * A manager's correction is cancelled once the tap that it stood for has arrived, so that the money counts once.
 
@@ -12,7 +12,7 @@ treasurer's count can tell, so the row is left open until that is entered. It is
 
 import hashlib
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
@@ -20,7 +20,7 @@ from mesh.core.kinds import Kind
 from mesh.messages import _, sentences
 from mesh.office.approvals import awaits_payout, find_open_approvals, may_be_paid_out
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope, as_entries
-from mesh.office.lost_till_money import Shortages, possible_replacements, repayment_subject
+from mesh.office.lost_till_money import Shortages, is_short_by, possible_replacements, repayment_subject
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.charges import draft_ticket_charge
@@ -38,7 +38,7 @@ from mesh.payments.views.tickets.duplicates import all_duplicates, duplicates_on
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
 from mesh.payments.views.wristbands.number import wristband_number
 
-_COUNT_ERROR_SHARE: Final = 0.1
+_LARGER_SHORTAGE: Final = _("The count lacks more than that, so a manager must choose.")
 _IN_DOUBT: Final = _("Adjustments that later entries put in doubt")
 
 
@@ -62,16 +62,12 @@ def reservation_outcomes(holdings: Holdings, answers: Answers, only: Scope = Non
         till = reserved.lost_till
         if till is not None and may_be_paid_out(holdings, reserved):
             payout = _draft_lost_payout(holdings, approval, till.serial)
-            standard = _judge_payout(approval, Shortages(holdings).beside(payout))
-            options = {OPEN: _("Leave open"), "paid": "The till paid it out in cash", **row.options}
-            if standard == OPEN:
-                row = replace(row, detail=sentences(row.detail, _("The treasurer's count decides this.")))
-            row = _with_debit(row, answers, {standard: options[standard], **options}, payout)
+            row = _with_debit(holdings, row, answers, ("paid", "The till paid it out in cash"), payout)
         elif till is not None and (credit := _find_replacement(holdings, approval, till.serial)):
             text = _("It was approved to replace this wristband, and {number} shows that credit.")
             row = replace(row, detail=sentences(row.detail, text.format(number=wristband_number(credit.card))))
-            options = {"replaced": _("Take it from the old wristband"), **row.options}
-            row = _with_debit(row, answers, options, _draft_repayment(holdings, approval, credit))
+            option = "replaced", "Take it from the old wristband"
+            row = _with_debit(holdings, row, answers, option, _draft_repayment(holdings, approval, credit), credit)
         elif awaits_payout(holdings, reserved):
             # Only a wristband's page gets here, because the closing waits for that till. It must promise no release.
             doubt = _("If that till is written off, the organiser must choose whether it paid this out in cash.")
@@ -79,22 +75,31 @@ def reservation_outcomes(holdings: Holdings, answers: Answers, only: Scope = Non
         yield row
 
 
-def _with_debit(row: Outcome, answers: Answers, options: Mapping[str, str], debit: ManagerAdjustment) -> Outcome:
-    """Return a reservation's row with the alternative that its tap was made. The first option is the standard one."""
-    row = replace(row, options=options, chosen=answers.changes.get(row.id, next(iter(options))))
+def _with_debit(
+    holdings: Holdings,
+    row: Outcome,
+    answers: Answers,
+    option: tuple[str, str],
+    debit: ManagerAdjustment,
+    credit: ManagerAdjustment | None = None,
+) -> Outcome:
+    """Add the option that a reservation's tap was made, and choose by the count. Equal amounts alone prove no tap."""
+    amount_minor, shortage_minor = -debit.top_ups_minor, Shortages(holdings).beside(credit or debit)
+    if shortage_minor is not None and is_short_by(shortage_minor, amount_minor):
+        standard = option[0]
+    elif shortage_minor is not None and shortage_minor < amount_minor:
+        standard = "release"
+    else:  # Releasing it could pay it twice, and a larger shortage may have another cause.
+        standard = OPEN
+        hint = _("The treasurer's count decides this.") if shortage_minor is None else _LARGER_SHORTAGE
+        row = replace(row, detail=sentences(row.detail, hint))
+    options = {OPEN: _("Leave open"), option[0]: option[1], **row.options}
+    row = replace(row, options={standard: options[standard], **options}, chosen=answers.changes.get(row.id, standard))
     if row.chosen == OPEN:
         return replace(row, entries=())
     if row.chosen == "release":
         return row
     return replace(row, entries=[*row.entries, *as_entries([debit])], guest_minor=debit.wristband_minor)
-
-
-def _judge_payout(approval: Approval, shortage_minor: int | None) -> str:
-    """A shortage of another amount proves no payout, and doubt charges no guest."""
-    if shortage_minor is None:
-        return OPEN  # Releasing it now would let a guest who got the cash claim it again.
-    is_lacking = abs(shortage_minor - approval.amount_minor) <= _COUNT_ERROR_SHARE * approval.amount_minor
-    return "paid" if is_lacking else "release"
 
 
 def _find_replacement(holdings: Holdings, approval: Approval, serial: int) -> ManagerAdjustment | None:

@@ -34,6 +34,7 @@ from mesh.core.kinds import Operation
 from mesh.messages import _
 from mesh.office.closing.outcome import Answers, Outcome, Scope
 from mesh.office.closing.taps import TapRows
+from mesh.office.lost_till_money import is_short_by
 from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.completed_top_up import BY_TILL
 from mesh.payments.views.adjusting.search import TapSearch
@@ -53,8 +54,6 @@ from mesh.payments.views.unfinished_top_ups import (
 from mesh.payments.views.wristbands.gap_split import CountAs
 
 _INTERRUPTED: Final = _("Interrupted top-ups and refunds")
-_COUNT_ERROR_SHARE: Final = 0.1
-"""Few counts are exact, so a drawer lacks an amount if its shortage is within this share of that amount."""
 
 
 def interrupted_tap_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
@@ -118,13 +117,13 @@ def _explain_repeat(holdings: Holdings, top_up: UnfinishedTopUp) -> str | None:
     if not repeats:
         return None
     amount_minor = top_up.tap.amount_minor
-    # By how much each shift is over if it lacks the payment. Without an answer, the first one does not expect it.
-    lacking = {position: -amount_minor for position in (top_up.cash_position, *repeats) if position is not None}
+    # What each shift's count does not expect: without an answer, the first payment.
+    unexpected = {position: 0 for position in (top_up.cash_position, *repeats) if position is not None}
     if top_up.kept is None and top_up.money is not None:
-        lacking.setdefault(LogPosition(top_up.money.log_id, top_up.money.seq), 0)
-    for position, lacking_minor in lacking.items():
+        unexpected.setdefault(LogPosition(top_up.money.log_id, top_up.money.seq), amount_minor)
+    for position, unexpected_minor in unexpected.items():
         difference_minor = find_difference_minor(holdings, position)
-        if difference_minor is not None and abs(difference_minor - lacking_minor) <= _COUNT_ERROR_SHARE * amount_minor:
+        if difference_minor is not None and is_short_by(unexpected_minor - difference_minor, amount_minor):
             till = holdings.geneses[position.log_id].certificate.name
             text = _("The guest has since been credited that amount, and the cash drawer at {till} lacks one payment.")
             return text.format(till=till)

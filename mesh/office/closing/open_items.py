@@ -167,12 +167,8 @@ def _held_balance_risks(holdings: Holdings) -> Iterator[OpenItem]:
         yield _decided(Risk.RESERVATIONS, approval.card, approval.amount_minor, reservation_id(approval))
 
 
-def guest_items(holdings: Holdings, only: Scope = None) -> list[OpenItem]:
-    """Return the items that a wristband's page shows too."""
-    return list(_left_behind_items(holdings, only))
-
-
-def _left_behind_items(holdings: Holdings, only: Scope) -> Iterator[OpenItem]:
+def guest_items(holdings: Holdings, only: Scope = None) -> Iterator[OpenItem]:
+    """Yield the items that a wristband's page shows too."""
     money = event_config(holdings.views).currency.format
     for left in find_left_behind(holdings.views.cards, only):
         item = _decided(Risk.LEFT_BEHIND if left.is_accepted else Risk.REJECTED, left.card, left.amount_minor)

@@ -14,7 +14,7 @@ from struct import Struct
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.witnesses import Wristbands
@@ -85,6 +85,7 @@ def _known_minor(cards: Wristbands, correction: ManagerAdjustment) -> int:
             if cards.trust.author(cards.log_id(tap)) == correction.serial and not is_other_half:
                 changes_minor.append(tap.delta_minor)
         for body, *_position in account.adjustments:
-            if body.posts_taps and body.serial in {correction.serial, None}:
+            # An interrupted tap was known by its id all along.
+            if body.posts_taps and body.gap != UNFINISHED_TOP_UP and body.serial in {correction.serial, None}:
                 changes_minor += [body.top_ups_minor, -body.sales_minor] if body.gap else [body.wristband_minor]
     return sum(abs(minor) for minor in changes_minor if minor * correction.wristband_minor > 0)

@@ -18,6 +18,7 @@ from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.stand_ins import is_stand_in
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.adjustments import is_offset, posts_top_up_of
@@ -145,7 +146,7 @@ def is_corrected_at_till(views: DeviceViews, top_up: UnfinishedTopUp) -> bool:
     return any(
         body.reason is Reason.CORRECTION and not is_offset(views.cards.account(body.card), body)
         for body in _equal_credits(views, top_up)
-        if body.serial == top_up.till.serial
+        if body.serial == top_up.till.serial and not is_stand_in(body)
     )
 
 

@@ -12,7 +12,11 @@ from mesh.payments.views.night.backlogs import backlogs_section, stops_section
 from mesh.payments.views.night.bars import BarDescription, retired_ledger_problems, unsettled_problems
 from mesh.payments.views.night.card_refunds import card_refund_problems
 from mesh.payments.views.night.completeness import mark_unknown, measure_nights
-from mesh.payments.views.night.exceeded_caps import exceeded_cap_problems, unsold_return_problems
+from mesh.payments.views.night.exceeded_caps import (
+    exceeded_cap_problems,
+    excess_completion_problems,
+    unsold_return_problems,
+)
 from mesh.payments.views.night.faults import LocalState, fault_problems
 from mesh.payments.views.night.giveaways import giveaways_section
 from mesh.payments.views.night.holdings import Holdings
@@ -135,6 +139,7 @@ class NightReporter:
             *release_problems(holdings, presence),
             *large_giveaways,
             *exceeded_cap_problems(holdings.views),
+            *excess_completion_problems(holdings.views),
             *(() if lacks_other_sites else unsold_return_problems(holdings.views, number, wording, unsynced)),
             *list_conflict_problems(holdings.views),
             *self._backlog_problems,

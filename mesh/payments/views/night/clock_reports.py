@@ -100,10 +100,13 @@ class ClockReports:
         return runs
 
     def _read_reports(self, log_id: bytes) -> Iterator[tuple[int, int, dict[bytes, int]]]:
-        """Those after a revocation's cutoff count too: they may be the only evidence, and the cap bounds a lie."""
-        batches = self._holdings.batches(log_id, 1, self._holdings.held_seq(log_id))
+        """Leave out those after a revocation's cutoff, with which a thief could have honest purchases reimbursed."""
+        trust, batches = self._holdings.views.trust, self._holdings.batches(log_id, 1, self._holdings.held_seq(log_id))
         entries = [
-            (seq, time_ms, kind, body) for batch in batches for _, _, seq, _, time_ms, kind, body in batch.fields
+            (seq, time_ms, kind, body)
+            for batch in batches
+            for (_, _, seq, _, time_ms, kind, body), entry_id in zip(batch.fields, batch.ids, strict=True)
+            if not trust.is_cut_off(log_id, seq, entry_id)
         ]
         reports = {seq + 1: _decode_offsets_ms(body) for seq, _, kind, body in entries if kind == Kind.CLOCKS}
         if reports and max(map(_largest_ms, reports.values())) <= CLOCK_SKEW_MS_MAX:

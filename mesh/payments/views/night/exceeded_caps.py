@@ -1,10 +1,14 @@
 """The night report's warnings about deposit returns."""
 
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Operation
 from mesh.core.text import format_list
+from mesh.payments.entries.completed_top_up import BY_TILL
+from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.remedies import AcceptReturns, ChangeLimits, Revoke, advise
 from mesh.payments.views.config.bars import bar_serial
 from mesh.payments.views.deposit_returns import excess_by_bar, receipts_above_cap, unsold_returns_minor
@@ -12,7 +16,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.remedies import at_office
 from mesh.payments.views.night.report import Problem, Severity
 from mesh.payments.views.night.wording import Wording
-from mesh.payments.views.wristbands.caps import TillCap
+from mesh.payments.views.wristbands.caps import TillCap, TillTotals, tap_totals
 
 _BARS_NAMED_MAX: Final = 8
 
@@ -30,6 +34,22 @@ def exceeded_cap_problems(views: DeviceViews) -> Iterator[Problem]:
     for excess in receipts_above_cap(views):
         if excess.device.serial not in held and excess.device.serial not in views.trust.revocations:
             yield _cap_problem(excess.device, excess.describe(config.currency))
+
+
+def excess_completion_problems(views: DeviceViews) -> Iterator[Problem]:
+    """Warn about kept top-ups beyond a till's caps. Completing them writes no tap that the other alarms would count."""
+    if (config := views.venue.document()) is None:
+        return
+    totals = defaultdict[tuple[int | None, int], TillTotals](TillTotals)
+    for body, *_position in views.cards.adjustments(Reason.MISSING_TAPS):
+        if body.number == BY_TILL:
+            totals[body.serial, body.night] += tap_totals(Operation.TOP_UP, body.top_ups_minor)
+    excessive = {serial for (serial, _night), signed in totals.items() if signed.over(config.caps)}
+    for till in views.devices.all():
+        if till.serial in excessive and till.serial not in views.trust.revocations:
+            text = f"{till.name} has kept interrupted top-ups beyond its caps, and they were credited."
+            remedy = advise("Count its cash drawer. If it is missing, ", at_office(Revoke(till.fingerprint)))
+            yield Problem("excess_kept_top_ups", Severity.WARNING, till.name, text, remedy, serial=str(till.serial))
 
 
 def _cap_problem(device: DeviceCertificate, text: str) -> Problem:

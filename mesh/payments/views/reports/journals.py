@@ -23,7 +23,6 @@ from mesh.payments.entries.till import ClosingTotals
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.giveaways.view import GiveawayTotal, total_giveaways
-from mesh.payments.views.lists.catalogue import current_product_names
 from mesh.payments.views.lists.staff import cashier_label, cashier_names
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import WHOLE_EVENT, Scope
@@ -31,7 +30,7 @@ from mesh.payments.views.register.day import BusinessDay
 from mesh.payments.views.register.night_days import part_in_night
 from mesh.payments.views.register.predecessors import PerpetualTotals, carried_totals, latest_totals, predecessor_logs
 from mesh.payments.views.register.replay import replay_days
-from mesh.payments.views.register.sales import ProductNameLookup, SalesGroup, group_postings
+from mesh.payments.views.register.sales import ProductNameLookup, SalesGroup, group_postings, product_names
 from mesh.payments.views.register.z_report import ReportHeading
 from mesh.payments.views.sales.journal import Journal, fields_of
 from mesh.payments.views.sales.log_order import money_logs
@@ -140,7 +139,7 @@ def build_journals(
     formats Unix time in milliseconds as a date and hour.
     """
     registers, views = _select_registers(source, name), source.views
-    name_of, journals = current_product_names(views.catalogue.known()), []
+    name_of, journals = product_names(views.catalogue.known()), []
     cashiers = cashier_names(views.staff.known())
     for register in registers:
         logs = [log for log in source.logs if log.genesis.certificate.serial == register.serial]

@@ -29,7 +29,7 @@ def above_cap_minor(replaced: ReplacedAccount, cap_minor: int, *, is_overridden:
 
 def unseen_minor(replaced: ReplacedAccount, *, is_overridden: bool) -> int:
     """Return the spending that counts towards the cap, and that no manager has decided about."""
-    return _capped_minor(replaced.find_unseen_purchases(beyond_minor=0), is_overridden=is_overridden)
+    return _capped_minor(replaced.find_unseen_purchases(), is_overridden=is_overridden)
 
 
 def _capped_minor(purchases: Iterable[LatePurchase], *, is_overridden: bool) -> int:

@@ -121,13 +121,11 @@ class ReplacedAccount:
                 records.add(purchase.record)
         return records
 
-    @property
-    def unseen_purchases(self) -> list[LatePurchase]:
-        """The purchases that no manager has decided about. After a charge, only those that are not held back."""
-        return self.find_unseen_purchases(beyond_minor=self.undecided_minor)
+    def find_unseen_purchases(self) -> list[LatePurchase]:
+        """Return the purchases that no manager has decided about.
 
-    def find_unseen_purchases(self, *, beyond_minor: int) -> list[LatePurchase]:
-        """After a charge, take the latest purchases to explain what the shortfall has grown by, beyond an amount."""
+        After a charge, take the latest ones to explain what the shortfall has grown by.
+        """
         decisions = (signed.body for signed in self.account.decisions if not signed.body.is_deferred)
         seen = {record for decision in decisions for record in decision.seen}
         candidates = [purchase for purchase in self.purchases if purchase.record not in seen]
@@ -135,7 +133,7 @@ class ReplacedAccount:
             return candidates
         unseen = []
         growth_minor = self.shortfall_minor + self.undecided_netted_minor - self._review.shortfall_minor
-        while candidates and growth_minor > beyond_minor:
+        while candidates and growth_minor > 0:
             unseen.append(candidates.pop())
             growth_minor -= unseen[-1].amount_minor
         return unseen

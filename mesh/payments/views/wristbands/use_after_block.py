@@ -88,7 +88,7 @@ def find_use_after_block(
     kept = {signed.body.kept for signed in account.decisions}
     after_replacement = set[bytes]()
     if (replaced := assess_replaced(cards, card)) is not None:
-        reviewed = set(replaced.purchases).difference(replaced.find_unseen_purchases(beyond_minor=0))
+        reviewed = set(replaced.purchases).difference(replaced.find_unseen_purchases())
         decided |= {purchase.record for purchase in reviewed}
         after_replacement = {purchase.record for purchase in replaced.purchases if not purchase.is_own}
     voided = {(tap.author, tap.voided) for tap in account.counted if tap.voided}
