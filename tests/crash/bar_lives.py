@@ -89,6 +89,7 @@ class Bar:
         venue = VenueAuthority()
         self.enrolled = enrolled or venue.device("bar A", Role.READER, Role.TILL, Role.MANAGER)
         self.other_bar = venue.device("bar B", Role.READER)
+        self.has_peers = False
         self.trace = Trace()
         certificate = self.enrolled.certificate
         files = self.enrolled.write_directory(directory / certificate.name)
@@ -119,7 +120,7 @@ class Bar:
             async with open_device(machine.directory, surroundings=machine.surroundings) as device:
                 await device.open_lane(Lane.MONEY)
                 counter = CheckoutHardware(machine, random.Random(1), lambda green: None)
-                venue = VenueViews(device.views, lambda log_id: log_id.hex(), has_peers=lambda: False)
+                venue = VenueViews(device.views, lambda log_id: log_id.hex(), has_peers=lambda: self.has_peers)
                 journal = await open_journal(device)
                 left_open = journal.open_intents
                 identity = identity_of(device)

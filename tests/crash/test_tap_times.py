@@ -43,6 +43,7 @@ def test_torn_tap_is_recorded_as_unfinished_with_its_stages(vfs: DiskVfs, tmp_pa
 @pytest.mark.proves("S2.10")
 def test_tap_awaiting_an_online_check_is_recorded_as_unfinished(vfs: DiskVfs, tmp_path: Path) -> None:
     bar = Bar(vfs, tmp_path)
+    bar.has_peers = True
     evening = prepare_venue(bar, Chip.ISO_DEP)
 
     async def sells(life: Life) -> None:

@@ -567,7 +567,11 @@ PLAIN: Final = {
         (ReceivedTakings(TillNight(7, 2), 1000, CashAndCard(-500, 8000), CashAndCard(9100)).encode(),),
         bytes_max=128,
     ),
-    "unattributed": Target(decode_unattributed, (Unattributed(TillNight(7, 2), 1000, 5000).encode(),), bytes_max=128),
+    "unattributed": Target(
+        lambda data: decode_unattributed(data) and data,  # It ignores further fields.
+        (Unattributed(TillNight(7, 2), 1000, 5000).encode(),),
+        bytes_max=128,
+    ),
     "health": Target(
         lambda data: decode_health(data).encode(),
         (Health(3, "/var/lib/tapmesh/gateway", (Fault("dead_letters", 2, "shop.example"),)).encode(),),

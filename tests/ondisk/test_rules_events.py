@@ -54,6 +54,8 @@ CHANGE_THE_ARCHIVE = [
     "measures_gaps_by_branch",
 ]
 """Both list rules that would each change the event of the version before theirs."""
+CHANGE_NO_RECORDED_FIGURE = [8]
+"""The versions whose rules affect only new entries, and what the office drafts."""
 
 
 @pytest.fixture
@@ -115,7 +117,9 @@ def test_every_version_is_recorded_and_the_next_would_change_it():
     earlier = set(range(1, LATEST_VERSION))
     assert earlier <= RECORDED_BY.keys(), "Record the previous release with `python -m tests.ondisk.make_rules_event`"
     changed = {INTRODUCED_IN[rule] - 1 for rule in (*CHANGE_THE_LEDGER, *CHANGE_THE_ARCHIVE)}
-    assert changed == earlier, "List a rule of the new version that would change the event of the previous one"
+    assert changed == earlier - {version - 1 for version in CHANGE_NO_RECORDED_FIGURE}, (
+        "List a rule of the new version that would change the event of the previous one"
+    )
 
 
 @pytest.mark.parametrize("version", RECORDED_BY)
@@ -147,6 +151,15 @@ def test_later_rule_would_invalidate_the_archive(directory, move_rule, rule, ver
     move_rule(rule, version)
     with pytest.raises(PeerError, match="its report differs from its entries"):
         verify_archive(directory)
+
+
+@pytest.mark.parametrize("version", [version - 1 for version in CHANGE_NO_RECORDED_FIGURE])
+def test_next_version_would_keep_the_figures(directory, move_rule, version):
+    for rule in [rule for rule, since in INTRODUCED_IN.items() if since == version + 1]:
+        move_rule(rule, version)
+    rebuild_ledger(directory)
+    assert_recorded_reports(directory, version)
+    assert verify_archive(directory) == version
 
 
 @pytest.mark.parametrize("version", [7])

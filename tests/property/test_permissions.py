@@ -317,7 +317,7 @@ def test_approval_does_not_correct_a_later_top_up(tmp_path):
     async def scene(till):
         await till.do("topup 20")
         await till.host.present(guest := EmulatedWristband("other", blank_image(b"\7" * 8)), TearPoint.READING_BACK)
-        await till.do("order fries", "cancel")
+        await till.do("cancel", "kept")
         assert "EUR 50.00" in await till.refuses("correct topup 50")
         await till.host.present(guest)
         await till.refuses(f"approve {BERT}", "no longer the last")

@@ -119,9 +119,9 @@ def test_credit_for_an_order_that_never_came_restores_the_allowance():
 )
 def test_partial_payout_explains_the_rest(story, remainder):
     with after(story) as festival:
-        till = festival.devices[0]
-        till.enter(Arm(NewOrder(Operation.PAYOUT, 0).to_basket(b"p" * 16, 0)))
-        assert till.present(festival.people[0, ""].chips[0])[-1].remainder == remainder
+        till, guest = festival.devices[0], festival.people[0, ""]
+        till.enter(Arm(NewOrder(Operation.PAYOUT, 0, is_overridden=True).to_basket(b"p" * 16, 0)))
+        assert festival.counters.tap(till, guest, guest.chips[0]).remainder == remainder
 
 
 def test_lost_allowance_is_paid_out_unless_the_manager_deducts_it():

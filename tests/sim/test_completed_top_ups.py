@@ -1,6 +1,5 @@
 """A torn top-up counts once, whoever completes it. Till A tears it, and `refund=200` is a credit of 20.00."""
 
-
 import pytest
 
 from gateway.settlement.journal.reading import read_journal

@@ -26,7 +26,7 @@ def newest(event):
 
 PAGES = {
     "kept": f"{KEPT} Bob.top_up@B=20#4!bc",
-    "unknown to the replacing till": f"partition@A {KEPT} {REPLACED}",
+    "unknown to the replacing till": f"top_up partition@A {KEPT} {REPLACED}",
     "two attempts": "top_up=50 top_up=20!bc top_up@B=20#4!bc",
     "drawer lacks it": f"{KEPT} pocket_cash=50 top_up@B=50 {COUNT}",
     "stolen reader": "top_up=50 partition@C buy@C lose@C buy revoke",

@@ -38,10 +38,10 @@ def test_accepted_purchase_needs_no_note():
 
 @pytest.mark.parametrize("later", ["", REPLACED], ids=["own", "previous"])
 def test_postponed_reimbursement_is_named(later):
-    text = settled_history(f"{CLONE} {later}")
+    text = settled_history(f"{CLONE} {later} defer_clones")
     assert f"{UNDECIDED} EUR 9.00" in text
 
 
 def test_empty_wristband_is_not_called_finished_while_a_reimbursement_is_undecided():
-    text = settled_history("top_up=50 copy partition@C thief.buy@C=40 buy=10")
+    text = settled_history("top_up=50 copy partition@C thief.buy@C=40 buy=10 defer_clones")
     assert "would pay nothing now" in text and f"{UNDECIDED} EUR 30.00" in text

@@ -53,7 +53,7 @@ STORIES = {
         "top_up=60 top_up=30#4!bc partition@B lose_wristband report_loss thief.buy@B=10 connect_all ask_at_till",
         90,
         10,
-        0,
+        30,  # No count covers the completed top-up.
     ),
     "allowance": (
         "top_up=30 give_allowance@B=5 buy=5 partition@B report_loss give_allowance@B=20 buy@B=20",

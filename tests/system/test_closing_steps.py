@@ -128,7 +128,6 @@ def settle(event, user):
     user.see_step("settle", "next")
     user.tab.picture(event.directory / "steps.png")
     user.submit("/closing/settle")
-    user.confirm(clones="reimburse")
     user.tab.picture(event.directory / "preview.png")
     user.see("Cost to the organiser EUR 16.00")
     user.confirm()

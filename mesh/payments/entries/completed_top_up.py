@@ -74,8 +74,14 @@ def decode_completed_top_up(body: bytes) -> CompletedTopUp:
 
 
 def _show(completed: CompletedTopUp) -> dict[str, DisplayValue]:
-    ids = {"tap_id": completed.tap_id.hex(), "card": completed.card.hex(), "serial": str(completed.serial)}
-    return completed._asdict() | ids
+    return {
+        "tap_id": completed.tap_id.hex(),
+        "card": completed.card.hex(),
+        "amount_minor": completed.amount_minor,
+        "serial": str(completed.serial),
+        "night": completed.night,
+        "bar": completed.bar,
+    }
 
 
 COMPLETED_TOP_UP: Final = EntryDefinition(Kind.COMPLETED_TOP_UP, Lane.CONTROL, decode_completed_top_up, _show, TILLS)

@@ -22,7 +22,7 @@ def test_page_shows_later_use_and_a_claim_stays_held_after_unblocking(tmp_path):
         as_manager(event.office, lambda office: append_entries(office, [(Kind.WRISTBAND_BLOCK, block.encode())]))
         with running_office(event.office, shared=True) as laptop, laptop.paired("Mia", "manager") as manager:
             page = manager.get(f"/wristbands?number={event.number}")
-            assert "used after the block" in page.text and "may still accept" in page.text
+            assert "used after it was blocked" in page.text and "may still accept" in page.text
             pin = re.search(r"replacement PIN (\d{8})", page.text)[1]
             assert "after it was blocked as lost" in laptop.get("/").text
             claims = laptop.submit(laptop.get("/payouts"), "/payouts/claims")
@@ -63,5 +63,5 @@ def test_finders_case_has_no_clones_wording(tmp_path, monkeypatch):
     with running_office(event.home) as laptop:
         page, listed = laptop.get(f"/cases/show?case={event.number}"), laptop.get("/cases").text
     assert "nothing spent" in page.text and "EUR 0.00 spent" not in page.text
-    assert "Someone else's: reimburse the disputed purchases" in page.text and 'value="reimburse"' in page.html
+    assert "Someone else's: reimburse it" in page.text and 'value="reimburse"' in page.html
     assert "cheapest" not in page.text and "Used at" in listed and "Spent at" not in listed

@@ -147,7 +147,8 @@ def test_wristband_is_found_by_its_top_up_and_a_clone_is_resolved_as_previewed(e
         tapmesh("cases", "export", number, event.home / "manager", "--out", tmp_path / "proof")
         assert download(browser, page, "/cases/proof") == (tmp_path / "proof").read_bytes()
         assert "Choose which taps" in browser.submit(page, "/cases/resolve", decision="unblock", keep=None).text
-        assert f"ends up with EUR 171.80 on wristband {number}" in browser.submit(page, "/cases/resolve").text
+        assert f"ends up with EUR 178.30 on wristband {number}" in browser.submit(page, "/cases/resolve").text
+        assert "ends up with EUR 171.80" in browser.submit(page, "/cases/resolve", keep="defer").text
         own = next(branch["name"] for branch in case["branches"] if branch["taps"][0]["device"] == "Bar A")
         preview = browser.submit(page, "/cases/resolve", keep=own)
         assert f"balance of {number} 171.80 176.15 Guest: wristband blocked can pay" in preview.text

@@ -71,7 +71,7 @@ def test_preselected_answer_does_not_charge_a_purchase_after_the_block(tmp_path)
     as_manager(event.home, lambda office: append_entries(office, [(Kind.WRISTBAND_BLOCK, block.encode())]))
     with running_office(event.home) as browser:
         page = browser.get(f"/cases/show?case={number}")
-        assert "used after the block" in page.text and "Suggested charge" not in page.text
+        assert "used after it was blocked" in page.text and "Suggested charge" not in page.text
         assert page.text.count("Whose purchase was this?") == 1
         browser.confirm(browser.submit(page, "/cases/resolve"))
         assert command_json(event, "cases", "history", wristband_number(new.card))["balance_minor"] == 19_350

@@ -76,8 +76,8 @@ def test_changed_row_is_previewed_before_it_is_signed_and_can_be_revised(ended):
 def test_entry_that_arrives_after_the_preview_needs_another_confirmation(ended):
     with running_office(ended.home) as browser:
         preview = preview_of(browser)
-        credit = {"amount": "50", "to": "wristband", "to_name": ended.number, "note": "torn"}
-        browser.confirm(browser.submit(browser.get("/adjustments"), "/adjustments/correct", **credit))
+        credit = "50", f"--to=wristband:{ended.number}", "--from=till:Till", "--replaces=none", "--note=torn"
+        ended.command("adjust", "correct", *credit)
         again = browser.confirm(preview)
         assert "Nothing is signed yet" in again.text and len(ended.listed()) == 1
         assert "Resolved 1 item" in browser.confirm(again).text

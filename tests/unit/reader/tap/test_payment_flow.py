@@ -400,11 +400,10 @@ def test_cash_that_was_taken_before_the_power_went_is_not_taken_again(world, bar
     assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, 650)], [(CASH, 100)]]
 
 
-def test_deposit_refund_to_a_wristband_requires_the_till_role(world):
+def test_bar_returns_a_deposit_to_a_wristband_without_the_till_role(world):
     bar, chip = world.counter("bar", Role.READER), world.chip(1000)
     order(bar, -400)
-    assert reds(bar.hold(chip)) and balance(bar, chip) == 1000
-    assert settled(bar.happens(Pay(CASH))) and tenders(bar) == [[(CASH, -400)]]
+    assert not reds(bar.hold(chip)) and balance(bar, chip) == 1400
 
 
 @scenario

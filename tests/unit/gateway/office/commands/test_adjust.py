@@ -202,7 +202,8 @@ def test_dead_tills_balance_sync_counts_as_a_top_up_until_it_is_corrected(event)
     assert "SEPA transfers" not in event.command("payouts", "run", "--allow-missing-taps")
     event.command("adjust", "missing-taps", "--decide=accept")
     assert "SEPA transfers 1 EUR 189.00" in event.command("payouts", "run")
-    event.command("adjust", "correct", "10", f"--from=wristband:{event.number}", "--to=till:Bar A", "--note=a sync")
+    parties = f"--from=wristband:{event.number}", "--to=till:Bar A"
+    event.command("adjust", "correct", "10", *parties, "--replaces=none", "--note=a sync")
     assert "SEPA transfers 1 EUR 179.00" in event.command("payouts", "run")
     assert event.books() == (179_00, 0, 30_00)
 
@@ -409,7 +410,7 @@ def test_disputed_and_twice_replaced_wristbands_expire_only_once_nobody_waits(ev
     event.command("night", "end-event")
     event.number = wristband_number(first.card)
     event.claim()
-    assert settle_doubts(event.home, Answers(), lambda plan: None).clones_minor == 24_00
+    assert settle_doubts(event.home, Answers(clones=Choice.DEFER), lambda plan: None).clones_minor == 24_00
     text = event.command("adjust", "expire")
     assert "EUR 222.00 stays owed" in text and "reimbursements of EUR 24.00 are undecided" in text
     assert settle_doubts(event.home, Answers(clones=Choice.GUEST), lambda plan: None).clones_minor == 0
