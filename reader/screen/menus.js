@@ -212,7 +212,7 @@ async function receipts(app) {
   const open = (sale) => () => desk.menu(`${TEXTS.receipt} ${sale.receipt_id}, ${sale.clock}, ${totalOf(sale)}`, () => [
     { name: labels.show, act: commandAction(app, `receipt ${sale.receipt_id}`) },
     ...(app.about.prints ? [{ name: labels.print, act: commandAction(app, `print ${sale.receipt_id}`) }] : []),
-    ...(!isRefundable(sale) || sale.manager_refunded_minor ? [] : [
+    ...(!isRefundable(sale) || (sale.manager_refunded_minor && !sale.is_split) ? [] : [
       { name: isTouched(sale) ? labels.rest : labels.all, data: money(sale.refunded_minor - sale.total_minor), act: () => submitOrder(app, labels.all, `back ${sale.receipt_id}`) },
     ]),
     ...(!isRefundable(sale) ? [] : [

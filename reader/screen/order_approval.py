@@ -65,7 +65,9 @@ def refuse_second_refund(command: Command, state: TapState, cards: WristbandsVie
         refund = plan_refund(sale, _ANY_NONCE)
     else:
         return
-    for card in sorted({due.card for due in refund.refunds_due if due.card}):
+    # In a split refund, the ledger can refund whole taps in the place of a manager's refund.
+    is_split = len(refund.refunds_due) > 1
+    for card in sorted({due.card for due in refund.refunds_due if due.card and not (is_split and due.written_hash)}):
         account = cards.account(card)
         voids = {due.reference: -due.amount_minor for due in refund.refunds_due if due.card == card}
         records = {tap.written for tap in account.counted if tap.tap_id in voids}

@@ -156,8 +156,8 @@ class PageInfo:
         total = sum(line.gross_minor for line in sale.order.lines)
         clock, receipt_id = format_local_time(entry.time_ms)[11:16], self._device.certificate.receipt_id(sale.number)
         here_minor = -sum(line.gross_minor for refund in refunds for line in refund.order.lines)
-        refunded = here_minor, self._refunded_by_managers(history)
-        return ReceiptSummary(sale.number, clock, total, bool(sale.about), tuple(lines), receipt_id, *refunded)
+        refundability = here_minor, self._refunded_by_managers(history), len(sale.tenders) > 1
+        return ReceiptSummary(sale.number, clock, total, bool(sale.about), tuple(lines), receipt_id, *refundability)
 
     def _refunded_by_managers(self, history: SaleHistory) -> int:
         views, total_minor = self._device.views, 0

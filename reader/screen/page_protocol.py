@@ -310,7 +310,8 @@ class ReceiptSummary:
     """The number with the register's series, as commands need it."""
     refunded_minor: int = 0
     manager_refunded_minor: int = 0
-    """What the office has refunded besides, after which the register cannot refund all the rest."""
+    """What the office has refunded besides, after which the register can refund all the rest only of a split sale."""
+    is_split: bool = False
 
     def fields(self) -> dict[str, object]:
         return {
@@ -322,6 +323,7 @@ class ReceiptSummary:
             "receipt_id": self.receipt_id,
             "refunded_minor": self.refunded_minor,
             "manager_refunded_minor": self.manager_refunded_minor,
+            "is_split": self.is_split,
         }
 
 

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from enum import Enum, auto
 
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder
@@ -90,15 +91,18 @@ def _abort_order(state: TapState, order: CheckoutOrder, torn_voids: tuple[Intent
     return state, (events.AbortOrder(order, torn_voids), *announcement)
 
 
-def refund_to_replacement(
+def refund_without_write(
     state: TapState, basket: Basket, presented: PresentedWristband, context: TapContext
 ) -> Transition | None:
-    """Refund a whole payment in the ledger if this wristband has replaced the one that paid. Otherwise return None."""
+    """Refund a whole payment in the ledger if this wristband must not be credited with it. Otherwise return None."""
     order = basket.order
     if order is None or not (order.refunds_due and order.refunds_due[0].written_hash):
         return None
-    is_replacement = presented.settlement.inherits_from(order.refunds_due[0].card)
-    return _continue_refund_in_ledger(state, order, context) if is_replacement else None
+    due, known = order.refunds_due[0], presented.settlement
+    is_replacement = due.card != presented.card and known.inherits_from(due.card)
+    # The chip may have a manager's refund already. The abort takes that refund's place.
+    is_refunded = due.written_hash[:HASH_PREFIX_BYTES] in known.refunded_taps()
+    return _continue_refund_in_ledger(state, order, context) if is_replacement or is_refunded else None
 
 
 def _continue_refund_in_ledger(state: TapState, order: CheckoutOrder, context: TapContext) -> Transition:

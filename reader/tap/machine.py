@@ -51,7 +51,7 @@ from reader.payments.top_up_voids import card_refund_after, refund_order
 from reader.payments.top_ups import NOT_POSSIBLE, tap_supplement, with_charge_status
 from reader.tap import approvals, cash_payouts, completion, events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.allowance_queue import next_in_queue
-from reader.tap.cancellation import abandon_refund, refund_to_replacement
+from reader.tap.cancellation import abandon_refund, refund_without_write
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished, Writing
 from reader.tap.staff_actions import handle_staff_event, remind_if_armed
@@ -319,9 +319,10 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         return state, (Show(armed_notice(basket)),)
     if presented.card in (basket.served or ()):
         return notify(state, TapNotice.HAS_ALLOWANCE, basket)
+    if refund := refund_without_write(state, basket, presented, context):
+        return refund
     if basket.card not in {b"", presented.card}:
-        refund = refund_to_replacement(state, basket, presented, context)
-        return refund or notify(state, TapNotice.NOT_THE_ONE_THAT_PAID, basket)
+        return notify(state, TapNotice.NOT_THE_ONE_THAT_PAID, basket)
     if basket.order is not None and (removal := spent_vouchers.remove_spent_vouchers(state, basket.order, context)):
         return removal
     basket = with_current_balance(basket, presented)

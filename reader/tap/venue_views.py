@@ -36,6 +36,7 @@ from mesh.payments.views.wristbands.adjustments import credited_top_ups
 from mesh.payments.views.wristbands.caps import TillTotals
 from mesh.payments.views.wristbands.carry import inherits_from
 from mesh.payments.views.wristbands.outdated import presumed_verdict
+from mesh.payments.views.wristbands.refunds import refunds_by_tap
 from mesh.payments.views.wristbands.replacements import held_back_minor
 from mesh.payments.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, ValidWristband, read_card
@@ -188,6 +189,7 @@ class VenueViews:
             inherits_from=partial(inherits_from, cards, card),
             deducted_minor=deducted_minor(cards, record),
             credited_top_ups=credited_top_ups(cards.account(card)),
+            refunded_taps=lambda: refunds_by_tap(cards.account(card)),
             omits_sales=self._is_metered,
             may_be_forged=may_be_forged(self._views, record),
             needs_ledger=not self._is_stall,

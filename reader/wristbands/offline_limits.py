@@ -106,6 +106,8 @@ class SettlementStatus:
     """The part of the record's balance that was adjusted or cancelled, and that no tap may take."""
     credited_top_ups: Collection[bytes] = frozenset()
     """The tap ids of the unfinished top-ups that a manager has credited."""
+    refunded_taps: Callable[[], Collection[bytes]] = frozenset
+    """Looks up the records written by the payments that a manager has refunded, fully or in part."""
     held_back_minor: Callable[[], int] = field(default=lambda: 0, compare=False, repr=False)
     """Looks up what a payout must leave until a manager has decided about a previous wristband."""
     inherits_from: Callable[[bytes], bool] = field(default=lambda old: False, compare=False, repr=False)

@@ -101,15 +101,30 @@ def test_refund_without_its_wristband_ends_truthfully(staff):
     assert "Refund " not in staff.text(".keys") and staff.drawer_matches("140")
 
 
-def test_receipt_shows_a_managers_refund_and_no_longer_offers_all(staff, tmp_path):
-    staff.sell_two_beers()
+def open_receipt_after_a_managers_refund(staff, tmp_path):
     found = json.loads(run_ok(TAPMESH, "cases", "find", "--dir", staff.bar.directory, "--amount=40", "--json"))
     purchase = found["history"]["wristband"], found["history"]["taps"][-1]["name"]
     network = peer_option(staff.bar.program), "--no-mdns", "--interface=127.0.0.1"
     run_ok(TAPMESH, "adjust", "refund", *purchase, "4", "--venue", tmp_path / "event", *network)
     staff.touch(Button.MORE, "Receipts", "2 Beer")
     staff.reads("18.00 (4.00 refunded)")
+
+
+def test_receipt_shows_a_managers_refund_and_no_longer_offers_all(staff, tmp_path):
+    staff.bar.tap("order 2 beer")
+    staff.is_ready()
+    open_receipt_after_a_managers_refund(staff, tmp_path)
     assert "Refund 1 Beer" in staff.text(".keys") and "Refund all" not in staff.text(".keys")
+
+
+def test_split_sale_can_be_refunded_in_full_after_a_managers_refund(staff, tmp_path):
+    staff.sell_two_beers()
+    open_receipt_after_a_managers_refund(staff, tmp_path)
+    staff.touch("Refund all")
+    staff.choose(Button.CASH)
+    staff.choose("Credit EUR 15.00 to account")
+    staff.sees("amber", "SYNC AT A TILL")
+    assert staff.drawer_matches("140")
 
 
 def test_receipts_show_what_is_left_and_belong_to_the_last_guest(staff):
