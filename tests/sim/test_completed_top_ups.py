@@ -17,6 +17,7 @@ from tests.simulators.people.money.scenes import after, play
 from tests.simulators.people.money.search import parse_history, run_history
 from tests.simulators.people.money.steps import Step
 from tests.simulators.people.station import complete
+from tests.simulators.people.truth import total
 
 pytestmark = pytest.mark.full
 
@@ -123,3 +124,24 @@ def test_till_cannot_complete_what_no_till_has_kept(change):
         complete(till.as_device().append(Lane.CONTROL, Kind.COMPLETED_TOP_UP, forged.encode()))
         event.venue.sync()
         assert event.office.views.cards.account(card_of(event)).balance_minor == 10_00
+
+
+def test_credit_at_a_till_that_has_not_heard_may_be_for_the_top_up_or_for_something_else():
+    """Both histories leave the same logs and counts. So both amounts stand, and the venue bears the credit."""
+
+    def close(*, is_for_top_up):
+        with after("enter_float enter_float@B top_up=60 buy@B=50 partition@A top_up=50#4!bc") as event:
+            guest, till = event.person(Step("")).guest, event.till(Step("", device=1))
+            assert not find_interrupted_credits(till.views, card_of(event)).due
+            play(event, "refund@B=500")
+            if is_for_top_up:
+                guest.deals[-1].cents = 0  # Otherwise it refunds the purchase, which was spoilt.
+            play(event, f"connect_all {COUNT}")
+            paid_minor = owed_minor(event)
+            logs = {log_id: log.branches for log_id, log in event.venue.office.node.frontier.logs.items()}
+            return logs, paid_minor, total(guest.deals)
+
+    repeated_logs, *repeated = close(is_for_top_up=True)
+    other_logs, *other = close(is_for_top_up=False)
+    assert repeated_logs == other_logs
+    assert (repeated, other) == ([110_00, 60_00], [110_00, 110_00])
