@@ -121,12 +121,16 @@ def in_effect(
         if not (has_arrived or is_aborted or has_left_suspense):
             standing.append(one)
     tills = {one.serial for one in standing if one.gap and not is_unfinished(one) and one.top_ups > 0}
-    return [
+    standing = [
         one
         for one in standing
         if not (one.gap and any(other is not one and other.covers(one.subject, one.gap[1]) for other in standing))
         and not (is_unfinished(one) and one.serial in tills and (one.serial is not None or one.sales >= 0))
     ]
+    # The second part of a torn void or refund counts only with the first, which names the tap.
+    second = [one for one in standing if is_unfinished(one) and one.subject.startswith(b"\xffcups")]
+    named = {one.subject[5:] for one in standing if is_unfinished(one) and one not in second}
+    return [one for one in standing if one not in second or one.subject[5:] in named]
 
 
 def is_unfinished(one: Adjustment) -> bool:
