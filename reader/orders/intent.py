@@ -28,6 +28,7 @@ from mesh.payments.entries.wristband_record import (
 from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.cash_rounding import NO_ROUNDING, round_cash
 from mesh.payments.formats.tap_labels import ALLOWANCE
+from mesh.payments.views.giveaways.deposits import net_deposits_minor
 from reader.orders.operations import (
     BALANCE_SYNC,
     CASH_DIRECTIONS,
@@ -302,7 +303,9 @@ class Intent:
         """A blank wristband's top-up is listed as its issue. The office then knows that every other top-up is later."""
         is_first_top_up = self.operation is Operation.TOP_UP and not self.witness
         operation = Operation.ISSUE if is_first_top_up else self.operation
-        return UnfinishedTap(self.tap_id, operation, self.amount_minor, self.card)
+        lines = () if self.order is None else self.order.content.lines
+        deposits_minor = -net_deposits_minor(lines) if operation is Operation.REFUND else None
+        return UnfinishedTap(self.tap_id, operation, self.amount_minor, self.card, deposits_minor)
 
     def aborted_write(self) -> AbortedWrite:
         change_minor = self.amount_minor if self.operation in CREDITS else -self.amount_minor

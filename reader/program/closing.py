@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
 from mesh.limits import REOPENING_LOGS_MAX
-from mesh.payments.entries.end import EndBody, UnfinishedTap, end_bodies
+from mesh.payments.entries.end import EndBody, UnfinishedTap, deposit_bodies, end_bodies
 from mesh.payments.entries.transaction import CREDITS
 from mesh.payments.running.device import Device
 from mesh.payments.views.config.bars import bar_tag
@@ -56,8 +56,9 @@ async def announce_closing(device: Device, open_intents: Sequence[OpenIntent]) -
     if not is_announced or await device.with_pen(lambda writer: writer.head(Lane.MONEY) is not None):
 
         def write(writer: LogWriter) -> None:
-            bodies = end_bodies(writer.head(Lane.MONEY), unfinished)
-            writer.append_all([EntryDraft(Lane.CONTROL, Kind.END, body.encode()) for body in bodies])
+            entries = [(Kind.UNFINISHED_DEPOSITS, body.encode()) for body in deposit_bodies(unfinished)]
+            entries += [(Kind.END, body.encode()) for body in end_bodies(writer.head(Lane.MONEY), unfinished)]
+            writer.append_all([EntryDraft(Lane.CONTROL, kind, body) for kind, body in entries])
             writer.finish(Lane.MONEY)
 
         await device.with_pen(write)

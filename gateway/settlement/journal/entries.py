@@ -70,7 +70,7 @@ class EventJournal:
     lost_devices: Sequence[LostDevice]
     unknown_amounts: UnknownAmounts
     interrupted_returns: Sequence[DeviceCertificate]
-    """Traders' registers at which an interrupted deposit return may hide the goods of its order."""
+    """Traders' registers at which an earlier release listed an interrupted deposit return without its goods."""
     open_items: Sequence[OpenItem]
     awaits_lost_tills: bool
     """True until the treasurer has recorded what traders' lost tills took."""

@@ -1,11 +1,4 @@
-"""What traders may lack because a deposit return was interrupted (spec/journal.md, "Interrupted returns"). No I/O.
-
-Suppose that a guest returns cups for 12.00, and takes a beer for 4.50 in a cup for 2.00. The tap is interrupted, and
-she never comes back, so the order has no receipt. Its register lists only a refund of 5.50, which counts as returned
-deposits. The guest is paid correctly, but the trader lacks 4.50.
-
-The net refund is no bound on the goods: with cups for 7.00 it would be 0.50. So the verdict calls the amount unknown.
-"""
+"""Where an earlier release listed a deposit return without its goods (spec/journal.md, "Interrupted returns")."""
 
 from gateway.settlement.journal.lost_devices import may_be_traders
 from gateway.settlement.reports.sellers import Sellers
@@ -24,7 +17,9 @@ def find_interrupted_returns(views: DeviceViews, sellers: Sellers) -> list[Devic
     registers = {
         listed.till.serial: listed.till
         for listed in unfinished_top_ups(views, with_posted=True)
-        if listed.tap.operation is Operation.REFUND and not listed.tap.tap_id.startswith(ALLOWANCE)
+        if listed.tap.operation is Operation.REFUND
+        and listed.deposits_minor is None
+        and not listed.tap.tap_id.startswith(ALLOWANCE)
     }
     traders = (device for device in registers.values() if may_be_traders(device, sellers))
     return sorted(traders, key=lambda device: (device.name, device.serial))

@@ -94,7 +94,7 @@ def _refunds_by_reader(views: DeviceViews) -> Counter[int]:
     refunds_minor = Counter[int]()
     for top_up in unfinished_top_ups(views, with_posted=True):
         if top_up.tap.operation is Operation.REFUND:
-            refunds_minor[top_up.till.serial] += top_up.tap.amount_minor
+            refunds_minor[top_up.till.serial] += max(top_up.tap.amount_minor, top_up.deposits_minor or 0)
     return refunds_minor
 
 

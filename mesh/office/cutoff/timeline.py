@@ -63,7 +63,7 @@ def _is_listed(log: LogHistory, entry: HistoryEntry, *, has_money: bool) -> bool
     """Return False for entries that are committed with the next one, and so are no place for a cutoff."""
     if entry.kind in {Kind.GENESIS, Kind.GIVEAWAY, Kind.ADJUSTMENT, *SUPPLEMENT_KINDS, Kind.TICKET_LOAD, Kind.CLOSE}:
         return False
-    if entry.kind == Kind.ABORTED_WRITE:
+    if entry.kind in {Kind.ABORTED_WRITE, Kind.UNFINISHED_DEPOSITS}:
         return False
     if entry.kind == Kind.CARD_REFUND:
         return _is_refunded(entry)

@@ -10,7 +10,7 @@ from mesh.core.entry import ID_BYTES
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
 from mesh.limits import KNOWN_HEADS_MAX, NIGHTS_MAX
-from mesh.payments.entries.end import UnfinishedTap, end_bodies
+from mesh.payments.entries.end import UnfinishedTap, deposit_bodies, end_bodies
 from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, NightEndBody, serial_suffix
 from mesh.payments.entries.night_mark import NightEvent, NightMark, SignOffType
 from mesh.payments.views.device_views import DeviceViews
@@ -175,6 +175,7 @@ class StepWriter:
         entries: list[tuple[Kind, bytes]] = []
         if self._step.close is not None:
             close = CloseBody(True, self._heads(earlier, current), bool(current and current.seq), self._seen)
+            entries += [(Kind.UNFINISHED_DEPOSITS, body.encode()) for body in deposit_bodies(self._unfinished)]
             entries += [(Kind.NIGHT_MARK, NightMark(NightEvent.CLOSED, self._step.close).encode())]
             entries += [(Kind.CLOSE, close.encode())]
             entries += [(Kind.END, body.encode()) for body in end_bodies(current, self._unfinished)]

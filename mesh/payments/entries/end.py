@@ -1,15 +1,16 @@
-"""END: a reader's final entry at a clean shutdown.
+"""END: a reader's final entry at a clean shutdown. UNFINISHED_DEPOSITS precedes it for each torn refund.
 
 ::
 
     body       = [money, [unfinished, ...]]
     money      = [log_id(16), seq, id(32)] or null
     unfinished = [tap_id(16), operation, amount_minor, card(8)]
+    deposits   = [tap_id(16), deposits_minor, ...]
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Final
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
 
 from mesh.core.chain import KnownHead, parse_known_head
 from mesh.core.codec import Value, decode_array, encode
@@ -34,9 +35,21 @@ class UnfinishedTap:
     operation: Operation
     amount_minor: int
     card: bytes
+    deposits_minor: int | None = field(default=None, compare=False)
+    """For a refund, what an UNFINISHED_DEPOSITS entry states. It is no part of the END body."""
 
     def as_value(self) -> Value:
         return [self.tap_id, int(self.operation), self.amount_minor, self.card]
+
+
+class UnfinishedDeposits(NamedTuple):
+    """The deposits that a torn refund's order returns, less those that it charges. The rest of the tap is for goods."""
+
+    tap_id: bytes
+    deposits_minor: int
+
+    def encode(self) -> bytes:
+        return encode([self.tap_id, self.deposits_minor])
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +67,18 @@ def end_bodies(money: KnownHead | None, unfinished: Sequence[UnfinishedTap]) -> 
     """Split the unfinished taps over as many END bodies as needed, and at least one."""
     starts = range(0, max(1, len(unfinished)), UNFINISHED_PER_END_MAX)
     return [EndBody(money, tuple(unfinished[start : start + UNFINISHED_PER_END_MAX])) for start in starts]
+
+
+def deposit_bodies(taps: Sequence[UnfinishedTap]) -> list[UnfinishedDeposits]:
+    return [UnfinishedDeposits(tap.tap_id, tap.deposits_minor) for tap in taps if tap.deposits_minor is not None]
+
+
+def decode_deposits(body: bytes) -> UnfinishedDeposits:
+    match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [bytes(tap_id), amount, *_] if is_int_in(amount, -AMOUNT_MINOR_MAX, AMOUNT_MINOR_MAX):
+            return UnfinishedDeposits(tap_id, amount)
+        case _:
+            raise BadEnd("an UNFINISHED_DEPOSITS body must be [tap_id, deposits_minor]")
 
 
 def decode_end(body: bytes) -> EndBody:
@@ -94,4 +119,11 @@ def _show(end: EndBody) -> dict[str, DisplayValue]:
     }
 
 
+def _show_deposits(stated: UnfinishedDeposits) -> dict[str, DisplayValue]:
+    return {"tap": stated.tap_id.hex(), "deposits_minor": stated.deposits_minor}
+
+
 END: Final = EntryDefinition(Kind.END, Lane.CONTROL, decode_end, _show, SELLING)
+UNFINISHED_DEPOSITS: Final = EntryDefinition(
+    Kind.UNFINISHED_DEPOSITS, Lane.CONTROL, decode_deposits, _show_deposits, SELLING
+)

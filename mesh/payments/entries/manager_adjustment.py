@@ -137,7 +137,7 @@ class ManagerAdjustment:
 
     @property
     def shared_subject(self) -> bytes:
-        """The subject, except that both parts of an unfinished void have that of its deposits."""
+        """The subject, except that both parts of an unfinished void or refund have that of the second."""
         return with_prefix(self.subject, VOIDED_DEPOSITS) if self.gap == UNFINISHED_TOP_UP else self.subject
 
     @property

@@ -42,6 +42,8 @@ class UnfinishedTopUp(NamedTuple):
     is_ticket: bool = False
     kept: KeptTopUp | None = None
     """None if staff did not answer, or the till's release logs no answer. Otherwise `money` is that entry."""
+    deposits_minor: int | None = None
+    """The returned deposits in a refund. None if an earlier release listed it."""
 
     @property
     def cash_position(self) -> LogPosition | None:
@@ -87,12 +89,14 @@ def listed_top_ups(views: DeviceViews) -> dict[bytes, UnfinishedTopUp]:
             operations.update(_REFUNDS)
         if not operations:
             continue
+        deposits = views.closes.unfinished_deposits(till.serial)
         for end in views.closes.in_order(views.closes.shutdowns(till.serial)):
             for tap in end.body.unfinished:
                 if tap.operation not in operations or not tap.amount_minor:
                     continue
                 is_ticket = rules.recognises_cashless_credits and bool(views.tickets.loads_by_tap(tap.card, tap.tap_id))
-                listed.setdefault(tap.tap_id, UnfinishedTopUp(till, tap, end.body.money, is_ticket))
+                top_up = UnfinishedTopUp(till, tap, end.body.money, is_ticket, deposits_minor=deposits.get(tap.tap_id))
+                listed.setdefault(tap.tap_id, top_up)
     return listed
 
 

@@ -13,7 +13,7 @@ from mesh.core.log_flags import LogFlag, has_flag, stated_night
 from mesh.core.tables import Table, Tables
 from mesh.payments.entries.bank_payout import PAYOUT_KINDS
 from mesh.payments.entries.definition import EntryDefinition, InvalidEntry
-from mesh.payments.entries.end import END, EndBody
+from mesh.payments.entries.end import END, UNFINISHED_DEPOSITS, EndBody
 from mesh.payments.entries.fields import KIND, SEQ
 from mesh.payments.entries.night import CLOSE, NIGHT_END, WRITE_OFF, CloseBody, NightEndBody, WriteOffBody
 from mesh.payments.entries.night_mark import (
@@ -33,7 +33,8 @@ CLOSES_PER_DEVICE_MAX: Final = 1000
 _SALE_KINDS: Final = frozenset({Kind.TAP, Kind.SALE})
 _POSTED_KINDS: Final = frozenset({*MANAGER_CLAIM_KINDS, *PAYOUT_KINDS, Kind.REVOCATION})
 _DEFINITIONS: Final[dict[Kind, EntryDefinition[Any]]] = {
-    definition.kind: definition for definition in (END, CLOSE, NIGHT_END, WRITE_OFF, NIGHT_MARK, SIGN_OFF, FIRST_NIGHT)
+    definition.kind: definition
+    for definition in (END, UNFINISHED_DEPOSITS, CLOSE, NIGHT_END, WRITE_OFF, NIGHT_MARK, SIGN_OFF, FIRST_NIGHT)
 }
 NIGHT_KINDS: Final = frozenset(_DEFINITIONS) - {Kind.END}
 
@@ -146,6 +147,10 @@ class ClosesView:
     def shutdowns(self, serial: int) -> list[Signed[EndBody]]:
         """Return a device's END entries, which it signs at each shutdown and each close."""
         return self._trusted(Kind.END, serial)
+
+    def unfinished_deposits(self, serial: int) -> dict[bytes, int]:
+        """Return the returned deposits in the torn refunds that a device has listed, by tap id."""
+        return dict(entry.body for entry in self._trusted(Kind.UNFINISHED_DEPOSITS, serial))
 
     def marks(self, serial: int | None = None) -> list[Signed[NightMark]]:
         """Return the NIGHT_MARK entries of one device, or of all."""

@@ -39,6 +39,7 @@ _HOUSEKEEPING_KINDS: Final = frozenset(
         Kind.END,
         Kind.RULES,
         Kind.SIGN_OFF,
+        Kind.UNFINISHED_DEPOSITS,
         # The archive's own announcement, and the closes with which running registers answer it
         Kind.CLOSE,
         Kind.NIGHT_END,

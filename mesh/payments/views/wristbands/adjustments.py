@@ -75,7 +75,7 @@ def second_subject(record: bytes) -> bytes:
 
 
 def _without_lapsed_deposits(effective: Collection[SignedAdjustment]) -> list[SignedAdjustment]:
-    """The deposits of an unfinished void count only with its goods, whose adjustment names the tap."""
+    """The second part of an unfinished void or refund counts only with the first, which names the tap."""
     unfinished = [signed.body for signed in effective if signed.body.gap == UNFINISHED_TOP_UP]
     named = {body.shared_subject for body in unfinished if not body.subject.startswith(VOIDED_DEPOSITS)}
     return [signed for signed in effective if signed.body not in unfinished or signed.body.shared_subject in named]
