@@ -164,6 +164,8 @@ class Kind(IntEnum):
     """The stock that was counted at bars, and how far their registers had got; control lane."""
     UNATTRIBUTED = 86
     """The count of a trader's lost till, or the expiry of the debt to unknown guests; control lane."""
+    UNFINISHED_DEPOSITS = 87
+    """The returned deposits in a torn refund that an END entry lists; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

@@ -4,7 +4,7 @@ import pytest
 
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.reading import read_journal
-from gateway.settlement.journal.text import FINISHED, journal_caveats, journal_verdict
+from gateway.settlement.journal.text import FINISHED, journal_verdict
 from tests.simulators.people.money import search
 from tests.simulators.people.money.excuses import Excuse
 from tests.simulators.people.money.festival import Assertion
@@ -14,7 +14,6 @@ from tests.simulators.people.money.table import DECLINED_REMAINDERS
 OWN_TILLS = "place_register#3 place_register@B#3"
 LOST_TOP_UP = f"{OWN_TILLS} top_up@B=40 partition top_up=50 lose"
 LOST_SALE = "top_up partition@C buy@C lose@C"
-TORN_RETURN_WITH_BEER = "top_up return_cups@C=50#32!ac"
 
 STORIES = {
     # The story, the risks that Summary names, and the organiser's shortage, in euros.
@@ -77,30 +76,6 @@ def test_organiser_bears_a_declined_top_up_at_a_traders_lost_till():
 )
 def test_till_that_closed_before_it_went_missing_is_lost_until_it_starts_again(story, lost):
     assert [device.name for device, _ in close(f"{story} hurried").lost_devices] == lost
-
-
-@pytest.mark.parametrize("manager", [" hurried", ""], ids=["hurried", "informed"])
-def test_verdict_says_that_a_torn_return_may_hide_a_traders_goods(manager):
-    assert list(journal_caveats(close(TORN_RETURN_WITH_BEER + manager))) == [
-        "Traders may be owed an unknown amount for goods sold with an interrupted deposit return at Bar A."
-    ]
-
-
-@pytest.mark.parametrize(
-    "story", [f"{TORN_RETURN_WITH_BEER} check_balance@C", "top_up refund!bc"], ids=["completed", "no deposits"]
-)
-def test_other_torn_refunds_hide_no_traders_goods(story):
-    assert not close(f"{story} hurried").interrupted_returns
-
-
-def test_torn_return_is_not_mentioned_without_a_trader():
-    with after(f"{TORN_RETURN_WITH_BEER} end_event") as festival:
-        assert not read_journal(festival.office).interrupted_returns
-
-
-def test_torn_return_excuses_no_silence(monkeypatch):
-    monkeypatch.setattr("gateway.settlement.journal.entries.find_interrupted_returns", lambda *_: [])
-    assert Assertion.VERDICT_TRUE in search.run_history(search.parse_history(TORN_RETURN_WITH_BEER)).broken
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,6 @@ from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import closing_obstacles, event_config
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
-from mesh.payments.formats.tap_labels import VOIDED_DEPOSITS
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
 from mesh.payments.views.night.holdings import Holdings, entry_reader
@@ -197,7 +196,7 @@ class TapRows:
 
 
 def _label_amounts(draft: ManagerAdjustment) -> dict[Message, int]:
-    if draft.subject.startswith(VOIDED_DEPOSITS):
+    if draft.gap == UNFINISHED_TOP_UP and draft.serial is None and draft.sales_minor:
         return {_("deposits charged {amount}"): draft.sales_minor, _("deposits returned {amount}"): -draft.sales_minor}
     if draft.gap is None:
         return {_("debit {amount}"): -draft.wristband_minor, _("credit {amount}"): draft.wristband_minor}

@@ -28,7 +28,7 @@ from mesh.payments.entries.confirmation import CONFIRMATION
 from mesh.payments.entries.courier_pickup import CARRIED
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_head
 from mesh.payments.entries.device_return import DEVICE_RETURN
-from mesh.payments.entries.end import END
+from mesh.payments.entries.end import END, UNFINISHED_DEPOSITS
 from mesh.payments.entries.giveaway import GIVEAWAY
 from mesh.payments.entries.health import HEALTH
 from mesh.payments.entries.heartbeat import HEARTBEAT
@@ -81,6 +81,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     UNATTRIBUTED,
     KEPT_TOP_UP,
     ABORTED_WRITE,
+    UNFINISHED_DEPOSITS,
     COMPLETED_TOP_UP,
     *(SUPERVISORS, GIVEAWAY, FIRST_NIGHT),
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT),

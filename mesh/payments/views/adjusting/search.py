@@ -19,7 +19,7 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.adjusting.gap_drafts import GapDrafter
 from mesh.payments.views.adjusting.nights import TapNights
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
-from mesh.payments.views.adjusting.voided_deposits import split_void
+from mesh.payments.views.adjusting.voided_deposits import split_refund, split_void
 from mesh.payments.views.adjusting.writers import GapWriters
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.missing_taps import ReadEntry, wristband_source
@@ -144,10 +144,11 @@ class TapSearch:
         else:
             draft = replace(draft, top_ups_minor=tap.amount_minor)
 
-        # The organiser bears returned deposits. They are listed as refunds, of which only a till has other kinds.
+        # The organiser bears returned deposits. Earlier releases listed only a refund, which may be one at a till.
         is_till = Role.TILL in top_up.till.roles
-        is_deposit = tap.operation is Operation.REFUND and not is_till
-        may_be_deposit = tap.operation is Operation.REFUND and is_till and bool(self._deposits_minor)
+        is_unexplained = tap.operation is Operation.REFUND and top_up.deposits_minor is None
+        is_deposit = is_unexplained and not is_till
+        may_be_deposit = is_unexplained and is_till and bool(self._deposits_minor)
         may_be_deposit &= not is_interrupted_allowance(draft)
         if is_deposit or (may_be_deposit and self._count_as is CountAs.DEPOSITS):
             draft = replace(draft, serial=None)
@@ -159,7 +160,10 @@ class TapSearch:
         cards = self._views.cards
         is_void = tap.operation is Operation.VOID
         is_split = is_void and self._deposits_minor and rules_of(cards.rules()).splits_unfinished_voids
-        for part in split_void(cards, self._read_entry, draft) if is_split else [draft]:
+        parts = split_void(cards, self._read_entry, draft) if is_split else [draft]
+        if tap.operation is Operation.REFUND and top_up.deposits_minor:
+            parts = split_refund(draft, top_up.deposits_minor)
+        for part in parts:
             yield UnpostedTaps(
                 draft=superseding(cards.account(tap.card), part),
                 device=top_up.till,

@@ -1,4 +1,4 @@
-"""Split an unfinished void into its goods, which the seller refunds, and its deposits, which the organiser does."""
+"""Split an unfinished void or refund into its goods, which are the seller's, and its deposits, the organiser's."""
 
 from dataclasses import replace
 
@@ -13,15 +13,25 @@ from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
 def split_void(cards: Wristbands, read_entry: ReadEntry, void: ManagerAdjustment) -> list[ManagerAdjustment]:
-    deposits_minor = _deposits_minor(cards, read_entry, void)
-    if not deposits_minor:
-        return [void]
-    deposits = replace(void, wristband_minor=deposits_minor, sales_minor=-deposits_minor, serial=None, trader="")
-    rest_minor = void.wristband_minor - deposits_minor
-    if not rest_minor:
-        return [deposits]
-    rest = replace(void, wristband_minor=rest_minor, sales_minor=-rest_minor)
-    return [rest, replace(deposits, subject=void.shared_subject)]
+    deposits, goods = _split(void, _deposits_minor(cards, read_entry, void))
+    return _as_pair(goods, deposits)
+
+
+def split_refund(refund: ManagerAdjustment, deposits_minor: int) -> list[ManagerAdjustment]:
+    """The deposits name the tap. Goods that did would count as a credit without receipt, and not as sales."""
+    return _as_pair(*_split(refund, deposits_minor))
+
+
+def _split(whole: ManagerAdjustment, deposits_minor: int) -> tuple[ManagerAdjustment, ManagerAdjustment]:
+    deposits = replace(whole, wristband_minor=deposits_minor, sales_minor=-deposits_minor, serial=None, trader="")
+    goods_minor = whole.wristband_minor - deposits_minor
+    return deposits, replace(whole, wristband_minor=goods_minor, sales_minor=-goods_minor)
+
+
+def _as_pair(first: ManagerAdjustment, second: ManagerAdjustment) -> list[ManagerAdjustment]:
+    if first.wristband_minor and second.wristband_minor:
+        return [first, replace(second, subject=first.shared_subject)]
+    return [first if first.wristband_minor else second]
 
 
 def _deposits_minor(cards: Wristbands, read_entry: ReadEntry, void: ManagerAdjustment) -> int:

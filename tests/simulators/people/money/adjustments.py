@@ -264,8 +264,6 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
         count_as = None  # Accept the office's guess.
     elif flows == {Flow.GOODS} and {one.deposit > 0 for one in real if one.cents > 0} == {True}:
         count_as = CountAs.DEPOSITS
-    elif doubted and all(one.deposit > 0 and not one.states for one in doubted):
-        count_as = CountAs.DEPOSITS  # Only interrupted returns are in doubt.
     elif flows == {Flow.GOODS, Flow.MONEY}:
         count_as = _count_mixed_taps(festival, real, partial(plan, verdict=Verdict.ACCEPT, bar=bar))
     told = f"adjust missing-taps {band.name} accept --bar {bar and bar.name}"

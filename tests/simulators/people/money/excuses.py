@@ -32,7 +32,6 @@ class Excuse(Enum):
     UNKNOWN_SELLER = auto()
     UNKNOWN_DEPOSIT = auto()
     HIDDEN_IN_CREDIT = auto()
-    GUESSED_REFUND = auto()
     COMMISSION_IN_DOUBT = auto()
     ROUNDING = auto()
     # What a guest lacks

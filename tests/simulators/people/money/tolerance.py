@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator
 
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.entries import EventJournal
-from gateway.settlement.journal.text import journal_caveats
 from mesh.office.closing.open_items import Risk
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.views.night.cases import HeldCases
@@ -25,16 +24,6 @@ class Tolerance:
         self._cap = festival.venue.layout.copy_cap
         self._truth = festival.truth
         self._office = festival.venue.office.name
-        self.returns_with_goods = set(self._named_returns_with_goods(journal))
-
-    def _named_returns_with_goods(self, journal: EventJournal) -> Iterator[Deal]:
-        """Yield the torn returns of cups that also bought a trader's goods, if the verdict names their register."""
-        listed = " ".join(journal_caveats(journal)).partition("interrupted deposit return at ")[2]
-        names = listed.partition(".")[0].split(", ")
-        for device in self._festival.devices:
-            if device.certificate.name in names:
-                torn = (deal for deal in self._truth.deals_at(device.name) if deal.moment is None)
-                yield from (deal for deal in torn if deal.trader and deal.deposit > deal.cents > 0)
 
     def unproven(self, deals: Iterable[Deal]) -> Doubted:
         """Return the deals of which the books may count any part."""
@@ -220,10 +209,6 @@ class NamedTolerance(Tolerance):
             **super().unproven(self._lost),
             **dict.fromkeys(self._refunds_in_doubt(), Excuse.HIDDEN_VOID),
         }
-        torn = (deal for deal in festival.counters.credited if deal.flow is Flow.GOODS and not deal.deposit)
-        self._guessed = {deal for deal in torn if deal.trader}
-        """Traders' torn refunds, which the organiser bears if they look like returned cups."""
-        self._guessed_cents = journal.risks[Risk.GUESSED]
         self._voided_cents = journal.risks[Risk.REFUNDS]
         shortage = max(0, journal.balances().get(Account.DRAWERS, 0))
         self._replaced_cents = journal.risks[Risk.REPLACEMENTS] + shortage
@@ -307,18 +292,11 @@ class NamedTolerance(Tolerance):
 
     def for_trader(self, trader: str) -> Margin:
         deals = self._truth.deals_of(trader)
-        guessed = min(self._guessed_cents, total(self._guessed.intersection(deals)))
         hidden = Margin.of_amounts(self._hidden_in_credits(deals))
         # A sale that counts as a payout explains the empty drawer, so the trader is charged for a cashless credit.
         cashless = min(self._taken_for_top_ups(deals).high, max(0, self.named_as_payouts(deals)))
         hidden += Excuse.CASHLESS_CREDIT.up_to(cashless)
-        goods = sum(deal.deposit - deal.cents for deal in self.returns_with_goods.intersection(deals))
-        return super().for_trader(trader) + hidden + Excuse.GUESSED_REFUND.within(Bounds(-guessed, goods))
-
-    def for_organiser(self) -> Doubted:
-        guessed = {deal: Excuse.GUESSED_REFUND for deal in self._guessed if deal.cents <= self._guessed_cents}
-        guessed |= dict.fromkeys(self.returns_with_goods, Excuse.GUESSED_REFUND)
-        return {**super().for_organiser(), **guessed}
+        return super().for_trader(trader) + hidden
 
     def excuse_for_expiry(self, guest: Guest, band: Wristband) -> Excuse | None:
         """Only its disk says which wristband a lost till replaced, so later credits stay with the old number."""

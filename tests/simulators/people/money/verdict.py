@@ -65,8 +65,7 @@ def _check_silence(
     for trader, cents in lacking.traders.items():
         deals = festival.truth.deals_of(trader)
         stated = (deal for deal in _lost(festival, tolerance, deals) if (_TAKINGS, names[deal.place]) in unknown)
-        torn = tolerance.returns_with_goods.intersection(deals)
-        unstated += max(0, cents - sum(deal.size for deal in {*stated, *torn}))
+        unstated += max(0, cents - sum(deal.size for deal in set(stated)))
     named = sum(journal.risks[risk] for risk in _LOST_DEVICE_RISKS)
     message = f"people lack {euros(unstated)} that Summary does not call unknown, and its risks are {euros(named)}"
     festival.require(unstated <= named, Assertion.VERDICT_TRUE, message)
