@@ -69,7 +69,7 @@ from mesh.payments.entries.clocks import ClockOffset, decode_clocks, encode_cloc
 from mesh.payments.entries.completed_top_up import CompletedTopUp, decode_completed_top_up
 from mesh.payments.entries.confirmation import decode_confirmation, encode_confirmation
 from mesh.payments.entries.device_return import DeviceReturn, decode_device_return
-from mesh.payments.entries.end import EndBody, UnfinishedTap, decode_end
+from mesh.payments.entries.end import EndBody, UnfinishedDeposits, UnfinishedTap, decode_deposits, decode_end
 from mesh.payments.entries.giveaway import Giveaway, GiveawayReason, decode_giveaway
 from mesh.payments.entries.health import Fault, Health, decode_health
 from mesh.payments.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
@@ -566,6 +566,11 @@ PLAIN: Final = {
         lambda data: decode_takings(data).encode(),
         (ReceivedTakings(TillNight(7, 2), 1000, CashAndCard(-500, 8000), CashAndCard(9100)).encode(),),
         bytes_max=128,
+    ),
+    "unfinished deposits": Target(
+        lambda data: decode_deposits(data) and data,  # It ignores further fields.
+        (UnfinishedDeposits(bytes(16), 600).encode(),),
+        bytes_max=64,
     ),
     "unattributed": Target(
         lambda data: decode_unattributed(data) and data,  # It ignores further fields.

@@ -28,7 +28,7 @@ from mesh.payments.entries.case_decision import CaseAction, CaseDecision
 from mesh.payments.entries.completed_top_up import CompletedTopUp
 from mesh.payments.entries.confirmation import encode_confirmation
 from mesh.payments.entries.device_return import DeviceReturn
-from mesh.payments.entries.end import UnfinishedTap
+from mesh.payments.entries.end import EndBody, UnfinishedDeposits, UnfinishedTap
 from mesh.payments.entries.giveaway import Giveaway, GiveawayReason
 from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.kept_top_up import KeptTopUp
@@ -228,6 +228,13 @@ def aborted_writes():
     bar.append(Kind.ABORTED_WRITE, AbortedWrite(sale.written[:RECORD_BYTES], -300).encode())
     bar.abort(sale.tap_id, sale.written)
     return [as_history(VENUE, [bar, till])]
+
+
+def unfinished_deposits():
+    bar, tap = LogWriter(BARS[0], Lane.CONTROL), UnfinishedTap(bytes(16), Operation.REFUND, 150, bytes(8))
+    bar.append(Kind.UNFINISHED_DEPOSITS, UnfinishedDeposits(tap.tap_id, 600).encode())
+    bar.append(Kind.END, EndBody(None, (tap,)).encode())
+    return [as_history(VENUE, [LogWriter(TILL), bar])]
 
 
 def stock_counts():
@@ -437,6 +444,7 @@ SOURCES = (
     overrides,
     completed_top_ups,
     aborted_writes,
+    unfinished_deposits,
     stock_counts,
     unattributed_money,
 )
