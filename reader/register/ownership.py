@@ -71,7 +71,9 @@ async def clear_replacement(device: Device, card: bytes, proof: Proof, counter: 
         if not is_proven:
             await check_manager_pin(device, proof.pin, is_lost=bool(blocks))
             has_proof = _was_declined_for_pin(card, counter) or (not blocks and _is_chip_presented(card, counter))
-            return Clearance(is_overridden=True, lacks_proof=not has_proof, is_owner_confirmed=bool(blocks))
+            # A manager who vouches for the owner also answers a block that this till has yet to hear of.
+            is_vouched_for = bool(blocks) or not has_proof
+            return Clearance(is_overridden=True, lacks_proof=not has_proof, is_owner_confirmed=is_vouched_for)
 
     if counter.is_offline and not is_stall:  # Ask now: a dispute would be recorded, and then the tap declined.
         raise _ask_for_managers_pin(command, is_lost=bool(blocks) and not is_proven)

@@ -29,6 +29,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.stale_adjustments import has_stale_correction
 from mesh.payments.views.payable import excess_return_minor
 from mesh.payments.views.register.vouchers import Redemption
+from mesh.payments.views.replacement_holds import replacement_holds
 from mesh.payments.views.ticket_tills import may_have_unseen_duplicate
 from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.payments.views.tickets.duplicates import held_duplicates, shares_credit
@@ -37,7 +38,6 @@ from mesh.payments.views.wristbands.caps import TillTotals
 from mesh.payments.views.wristbands.carry import inherits_from
 from mesh.payments.views.wristbands.outdated import presumed_verdict
 from mesh.payments.views.wristbands.refunds import refunds_by_tap
-from mesh.payments.views.wristbands.replacements import held_back_minor
 from mesh.payments.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, ValidWristband, read_card
 from reader.tap.ports import TapVenue
@@ -185,7 +185,7 @@ class VenueViews:
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
             exact_minor=lambda: balance_at_reader(cards, record).exact_minor,
             movable_minor=lambda: balance_at_reader(cards, record).available_minor,
-            held_back_minor=partial(held_back_minor, cards, card),
+            holds=replacement_holds(self._views, card),
             inherits_from=partial(inherits_from, cards, card),
             deducted_minor=deducted_minor(cards, record),
             credited_top_ups=credited_top_ups(cards.account(card)),

@@ -75,7 +75,7 @@ def _payout(presented: PresentedWristband, owed_minor: int | None) -> int | TapR
         return 0  # The authorisation declines it, and says why.
     if owed_minor is None:
         owed_minor = record.balance
-    payable_minor = owed_minor - presented.settlement.held_back_minor()
+    payable_minor = owed_minor - presented.settlement.holds.from_payouts_minor
     own_minor = payable_minor - presented.settlement.possible_allowance_minor()
     if own_minor > 0:
         return min(record.balance, own_minor)  # No tap can take more than its record has.

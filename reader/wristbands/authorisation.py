@@ -137,15 +137,19 @@ def _check_deductions(tap: TapRequest, presented: PresentedWristband, terms: Ven
 
 
 def _check_duplicates(tap: TapRequest, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal | None:
-    """Keep a debit from taking ticket credit that was cancelled or loaded twice (spec/money.md, "Ticket credit")."""
+    """Keep a debit from taking what the guest has received twice (spec/money.md, "Ticket credit" and "Charges")."""
     if tap.operation in CREDITS:
         return None
     if tap.is_ticket_void:  # It undoes a load, and pays the guest nothing.
         return None
     if tap.operation is Operation.PAYOUT and not tap.is_top_up_void:
         return _check_cash_for_ticket_credit(presented)
-    if not presented.settlement.duplicate_minor or tap.total_minor <= presented.free_minor:
+    if presented.free_minor == max(0, presented.usable_minor) or tap.total_minor <= presented.free_minor:
         return None
+    if not presented.settlement.duplicate_minor:
+        left = _("Only {amount} is left: the rest was spent with a previous wristband.")
+        text = left.format(amount=terms.currency.format(presented.free_minor))
+        return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text, sentences(text, _("Please ask at the office.")))
     text = _("Only {amount} is left: a ticket's credit was cancelled or loaded twice.").format(
         amount=terms.currency.format(presented.free_minor)
     )

@@ -34,6 +34,7 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord
 from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.offline_limits import Limit, OfflineLimits
 from mesh.payments.formats.online_check import CheckResponse, CheckVerdict
+from mesh.payments.views.replacement_holds import ReplacementHolds
 
 _US_PER_S: Final = 1_000_000
 
@@ -108,8 +109,8 @@ class SettlementStatus:
     """The tap ids of the unfinished top-ups that a manager has credited."""
     refunded_taps: Callable[[], Collection[bytes]] = frozenset
     """Looks up the records written by the payments that a manager has refunded, fully or in part."""
-    held_back_minor: Callable[[], int] = field(default=lambda: 0, compare=False, repr=False)
-    """Looks up what a payout must leave until a manager has decided about a previous wristband."""
+    holds: ReplacementHolds = field(default_factory=ReplacementHolds)
+    """What must stay until a manager has decided about a previous wristband."""
     inherits_from: Callable[[bytes], bool] = field(default=lambda old: False, compare=False, repr=False)
     """Looks up whether it has replaced another wristband, so that a refund to that one reaches this account."""
     omits_sales: bool = False

@@ -53,5 +53,5 @@ class PresentedWristband:
 
     @property
     def free_minor(self) -> int:
-        """The usable balance, without ticket credit that was cancelled or loaded twice."""
-        return max(0, self.usable_minor - self.settlement.duplicate_minor)
+        """The usable balance, without duplicate ticket credit, and without what a previous wristband has spent."""
+        return max(0, self.usable_minor - self.settlement.duplicate_minor - self.settlement.holds.from_purchases_minor)

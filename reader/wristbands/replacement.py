@@ -11,6 +11,7 @@ from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, record_hash
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.stale_adjustments import stale_credit_minor
+from mesh.payments.views.replacement_holds import replacement_holds
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.statement import AccountStatement, account_statement
 from reader.orders.intent import Basket
@@ -19,7 +20,8 @@ from reader.wristbands.presented import PresentedWristband
 
 def withheld_minor(views: DeviceViews, card: bytes, statement: AccountStatement) -> int:
     """Return the part of a balance that stays behind until a manager has decided about it."""
-    return min(statement.movable_minor, statement.held_back_minor + stale_credit_minor(views, card, statement))
+    held_minor = replacement_holds(views, card).from_payouts_minor + stale_credit_minor(views, card, statement)
+    return min(statement.movable_minor, held_minor)
 
 
 def later_balance(views: DeviceViews, record: WristbandRecord) -> tuple[bytes, int] | None:

@@ -139,6 +139,34 @@ def test_suggested_charge_does_not_take_a_finders_purchase_from_the_owner():
             draft_charge(*arguments)
 
 
+DOUBLED = {
+    "paid out afterwards": "top_up=100 partition@B hand_over ask_at_till@B accomplice.pay_out connect_all",
+    "paid out before": "top_up=100 partition@B hand_over accomplice.pay_out ask_at_till@B connect_all",
+    "spent afterwards": "top_up=100 partition@B hand_over ask_at_till@B " + "accomplice.buy=50 " * 2 + "connect_all",
+}
+
+
+@pytest.mark.parametrize("use", ["pay_out", "buy=30 buy=30 buy=30", "lose_wristband ask_at_till pay_out"])
+@pytest.mark.parametrize("story", DOUBLED.values(), ids=DOUBLED)
+def test_guest_cannot_empty_a_replacement_beyond_the_cap_before_the_closing(story, use):
+    with after(f"{story} {use}") as event:
+        plan, paid_minor = close(event)
+        gained_minor = paid_minor - event.truth.guests[0].owed
+    assert gained_minor == plan.cost_minor <= 30_00
+
+
+def test_row_says_that_an_emptied_replacement_costs_more_than_the_cap():
+    with after("top_up=100 partition@B hand_over ask_at_till@B pay_out@B accomplice.pay_out") as event:
+        plan, _ = close(event)
+    assert plan.cost_minor == 100_00 and "lacks EUR 70.00 of what is due" in plan.outcomes[0].detail
+
+
+def test_managers_pin_at_a_till_that_has_not_heard_of_the_block_gives_a_working_wristband():
+    with after(f"{LOST} ask_at_till@B connect_all buy=20") as event:
+        plan, paid_minor = close(event)
+    assert (paid_minor, plan.cost_minor) == (40_00, 0)
+
+
 def draw_story(seed):
     """Draw what happens before and after a block, with the wristband in a finder's hands or in its owner's."""
     rng = random.Random(f"block {seed}")

@@ -36,7 +36,7 @@ from mesh.payments.views.wristbands.cases import Branch
 from mesh.payments.views.wristbands.charges import ChargeDraft
 from mesh.payments.views.wristbands.hidden_clones import find_hidden_forks
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
+from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of, standard_excess_minor
 from mesh.payments.views.wristbands.reimbursements import gross_debit
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import guests_cap_minor, paid_again, replacements, with_successors
@@ -111,12 +111,18 @@ class _CaseDrafter:
             yield replace(row, entries=entries, guest_minor=answer.guest_minor)
 
     def _name_excess(self, row: Outcome, charge: ChargeDraft) -> Outcome:
-        if (excess_minor := charge.amount_minor - charge.replaced.suggested_minor) <= 0:
-            return row
-        note = _("{amount} is above the cap. By default the guest is charged for it, although it may be a finder's.")
-        return replace(
-            row, detail=sentences(row.detail, note.format(amount=self._config.currency.format(excess_minor)))
+        """Explain a charge beyond the guest's own spending, and a cost beyond the cap."""
+        money, replaced = self._config.currency.format, charge.replaced
+        excess_minor = charge.amount_minor - replaced.suggested_minor
+        above = _("{amount} is above the cap. By default the guest is charged for it, although it may be a finder's.")
+        due_minor = replaced.due_minor(with_purchases=True) + standard_excess_minor(self._source, replaced)
+        lacking = _("The replacement lacks {amount} of what is due, so the venue bears that too.")
+        lacking_minor = due_minor - replaced.maximum_minor
+        notes = (
+            above.format(amount=money(excess_minor)) if excess_minor > 0 else "",
+            lacking.format(amount=money(lacking_minor)) if lacking_minor > 0 else "",
         )
+        return replace(row, detail=sentences(row.detail, *notes))
 
     def _next_question(self, card: bytes, asked: set[str]) -> Question | None:
         for question in questions_of(self._source, card):

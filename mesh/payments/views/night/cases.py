@@ -5,7 +5,6 @@ from functools import cache, cached_property
 
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
-from mesh.payments.entries.override import Waived
 from mesh.payments.entries.tap_body import TapBody, decode_tap
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.remedies import advise
@@ -17,13 +16,13 @@ from mesh.payments.views.night.report import Case, CaseTap, Problem, Severity
 from mesh.payments.views.night.unreliable_times import TimeEvidence
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.register.sales import product_names
+from mesh.payments.views.wristbands.above_cap import is_replaced_by_override
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.cases import DoubleSpendCase, find_cases, read_entry
 from mesh.payments.views.wristbands.evidence import DoubleSpendProof
 from mesh.payments.views.wristbands.hidden_clones import find_hidden_forks
 from mesh.payments.views.wristbands.missing_writes import has_gaps, record_consumed
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.use_after_block import Doubts
 from mesh.payments.views.wristbands.witnesses import WristbandSource
 
@@ -70,14 +69,11 @@ class HeldCases:
         return misdated._replace(on_copies=find_hidden_forks(self._cards, card))
 
     def is_replaced_by_override(self, card: bytes) -> bool:
-        reissues = outgoing_reissues(self.account(card))
-        return any((self._cards.log_id(reissue), reissue.tap_id) in self._unapproved for reissue in reissues)
+        return is_replaced_by_override(self._cards, card, self._unapproved)
 
     @cached_property
     def _unapproved(self) -> set[tuple[bytes, bytes]]:
-        """The log and id of each tap. Only the log that has a tap can say that it was overridden."""
-        overrides = self.holdings.views.overrides.all()
-        return {(one.log_id, one.override.tap_id) for one in overrides if Waived.LEDGER in one.override.waived}
+        return self.holdings.views.overrides.unapproved()
 
     @cached_property
     def _times(self) -> TimeEvidence:

@@ -20,7 +20,7 @@ class RecordedOverride(NamedTuple):
 
 
 class OverridesView:
-    """Untrusted entries are included, because the list only informs the office."""
+    """Untrusted entries are included, because one counts only beside a valid tap of its own log."""
 
     def __init__(self, tables: Tables) -> None:
         self._entries: Table[tuple[int, bytes, int, int, bytes]] = tables.open("overrides", decode=tuple)
@@ -38,6 +38,10 @@ class OverridesView:
         """Return the overrides, oldest first."""
         rows = sorted(row for _, row in self._entries.items())
         return [RecordedOverride(time_ms, log, seq, _decode(kind, body)) for time_ms, log, seq, kind, body in rows]
+
+    def unapproved(self) -> set[tuple[bytes, bytes]]:
+        """Return the log and id of each tap that lacked the ledger. Only the log that has a tap can say that of it."""
+        return {(one.log_id, one.override.tap_id) for one in self.all() if Waived.LEDGER in one.override.waived}
 
 
 def _decode(kind: int, body: bytes) -> Override:

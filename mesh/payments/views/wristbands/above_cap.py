@@ -6,15 +6,21 @@ a cap of 150.00, purchases of 30.00 leave room for 120.00 in cash, so 80.00 of a
 If the ledger approved the replacement, the offline limits bound the purchases, and the venue bears all of those.
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 from mesh.core.kinds import Operation
 from mesh.payments.views.wristbands.late_purchases import LatePurchase
 from mesh.payments.views.wristbands.reimbursements import reimbursed_minor
-from mesh.payments.views.wristbands.reissues import latest_review
+from mesh.payments.views.wristbands.reissues import latest_review, outgoing_reissues
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.payments.views.wristbands.witnesses import Wristbands
+
+
+def is_replaced_by_override(cards: WristbandsView, card: bytes, unapproved: Container[tuple[bytes, bytes]]) -> bool:
+    """`unapproved` has the log and id of each tap for which a manager's PIN stood in for the ledger."""
+    return any((cards.log_id(tap), tap.tap_id) in unapproved for tap in outgoing_reissues(cards.account(card)))
 
 
 def above_cap_minor(replaced: ReplacedAccount, cap_minor: int, *, is_overridden: bool) -> int:
