@@ -22,6 +22,11 @@ def is_short_by(shortage_minor: int, amount_minor: int) -> bool:
     return 10 * abs(shortage_minor - amount_minor) <= amount_minor
 
 
+def may_lack(shortage_minor: int, amount_minor: int) -> bool:
+    """A till's unseen top-ups can hide most of a shortage, so only a count within that tenth rules the amount out."""
+    return 10 * shortage_minor > amount_minor
+
+
 def repayment_subject(first_credit: ManagerAdjustment) -> bytes:
     """Return the subject of the correction that takes this credit from the wristband which it replaced."""
     return hashlib.sha256(b"replacement" + first_credit.subject).digest()[:HASH_PREFIX_BYTES]

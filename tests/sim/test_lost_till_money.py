@@ -166,7 +166,7 @@ def test_first_credit_above_the_cap_waits_for_its_money_or_the_manager():
 
 
 @pytest.mark.parametrize(
-    ("received", "chosen", "euros"), [(800, "release", 300), (500, "paid", 0), (495, "paid", 0), (600, "release", 300)]
+    ("received", "chosen", "euros"), [(800, "release", 300), (500, "paid", 0), (495, "paid", 0), (780, "release", 300)]
 )
 def test_reservation_is_released_unless_the_count_lacks_it(received, chosen, euros):
     with after("top_up=300 Bob.top_up=250 Bob.top_up=250 pay_out@B!x lose@B write_off#1 claim") as event:
@@ -175,6 +175,23 @@ def test_reservation_is_released_unless_the_count_lacks_it(received, chosen, eur
         assert [row.chosen for row in settle(event).outcomes] == [chosen]
         assert paid_euros(event) == euros
         assert list(find_undecided(event.office, event.claims).values()) == ([] if euros else [300_00])
+
+
+@pytest.mark.parametrize("story", ["pay_out@B!x", "lose_wristband ask_at_till@B!x"])
+def test_unseen_top_up_that_hides_part_of_the_shortage_releases_nothing(story):
+    with after(f"top_up=100 Bob.top_up=100 {story} Bob.top_up@B=70 lose@B buy=5 write_off#1") as event:
+        close(event)
+        enter_totals(event, 170 if "pay_out" in story else 270)
+        assert [row.chosen for row in settle(event).outcomes] == ["open"]
+
+
+def test_released_replacement_is_held_if_its_rejected_credit_is_accepted_later():
+    with after("top_up=30 Bob.top_up lose_wristband ask_at_till@B!x Bob.top_up@B=20 lose@B revoke buy=5") as event:
+        assert [row.chosen for row in close(event).outcomes] == ["reject", "release"]
+        play(event, "decide_truthfully")
+        enter_totals(event, 60)
+        claim_all(event)
+        assert paid_euros(event) == 35
 
 
 def test_two_reserved_payouts_are_not_released_while_both_are_missing():

@@ -20,7 +20,7 @@ from mesh.core.kinds import Kind
 from mesh.messages import _, sentences
 from mesh.office.approvals import awaits_payout, find_open_approvals, may_be_paid_out
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope, as_entries
-from mesh.office.lost_till_money import Shortages, is_short_by, possible_replacements, repayment_subject
+from mesh.office.lost_till_money import Shortages, is_short_by, may_lack, possible_replacements, repayment_subject
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.charges import draft_ticket_charge
@@ -38,7 +38,7 @@ from mesh.payments.views.tickets.duplicates import all_duplicates, duplicates_on
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
 from mesh.payments.views.wristbands.number import wristband_number
 
-_LARGER_SHORTAGE: Final = _("The count lacks more than that, so a manager must choose.")
+_OTHER_SHORTAGE: Final = _("The count lacks another amount, so a manager must choose.")
 _IN_DOUBT: Final = _("Adjustments that later entries put in doubt")
 
 
@@ -87,11 +87,11 @@ def _with_debit(
     amount_minor, shortage_minor = -debit.top_ups_minor, Shortages(holdings).beside(credit or debit)
     if shortage_minor is not None and is_short_by(shortage_minor, amount_minor):
         standard = option[0]
-    elif shortage_minor is not None and shortage_minor < amount_minor:
+    elif shortage_minor is not None and not may_lack(shortage_minor, amount_minor):
         standard = "release"
-    else:  # Releasing it could pay it twice, and a larger shortage may have another cause.
+    else:  # Releasing it could pay it twice, and other mistakes or unseen top-ups may be in that shortage.
         standard = OPEN
-        hint = _("The treasurer's count decides this.") if shortage_minor is None else _LARGER_SHORTAGE
+        hint = _("The treasurer's count decides this.") if shortage_minor is None else _OTHER_SHORTAGE
         row = replace(row, detail=sentences(row.detail, hint))
     options = {OPEN: _("Leave open"), option[0]: option[1], **row.options}
     row = replace(row, options={standard: options[standard], **options}, chosen=answers.changes.get(row.id, standard))

@@ -7,10 +7,12 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from mesh.office.lost_till_money import Shortages, possible_replacements
+from mesh.office.lost_till_money import Shortages, may_lack, possible_replacements
 from mesh.office.payouts.claim_checks import MANY_CLAIMS, missing_since_ms
 from mesh.office.payouts.selection import StoredClaim, destination
+from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.payouts import paid_out_minor
 
@@ -42,6 +44,7 @@ def find_possible_doubles(holdings: Holdings, claims: Mapping[bytes, StoredClaim
     | The count lacks | Held back |
     |---|---|
     | most of it, and both are claimed for one account | the old one, or the new one if the old one was paid |
+    | any of it, and the ledger had approved to replace the old one | the same |
     | more than the cap on copies | both, and the new one even if no old one has that amount |
     | anything else | neither: the venue bears it |
 
@@ -56,6 +59,8 @@ def find_possible_doubles(holdings: Holdings, claims: Mapping[bytes, StoredClaim
     final_minor = {card: account.balance_minor + paid_out_minor(account.payouts) for card, account in accounts.items()}
     # A wristband that began with such a credit itself is a new one, as with two children who each got 20.00.
     newer = {credit.card for credit in first_credits}
+    lost = {key_id(device.log_key) for device, _since in lost_devices(holdings)}
+    approved = {approval.card for approval in views.approvals.released_unused(lost) if approval.is_reissue}
     for credit in first_credits:
         shortage_minor = shortages.beside(credit)
         unpaid_minor = credit.top_ups_minor if shortage_minor is None else min(shortage_minor, credit.top_ups_minor)
@@ -63,7 +68,11 @@ def find_possible_doubles(holdings: Holdings, claims: Mapping[bytes, StoredClaim
         equal = [card for card in claims if final_minor[card] == credit.top_ups_minor and card not in {new, *newer}]
         account = destination(claims[new].claim) if new in claims else None
         twin = next((card for card in equal if account and destination(claims[card].claim) == account), None)
-        if twin is not None and 2 * unpaid_minor > credit.top_ups_minor:
+        if 2 * unpaid_minor <= credit.top_ups_minor:
+            twin = None
+        if may_lack(unpaid_minor, credit.top_ups_minor):
+            twin = next((card for card in equal if card in approved), twin)
+        if twin is not None:
             yield twin if accounts[twin].balance_minor else new
         elif unpaid_minor > config.caps.copy_minor:
             yield from (*equal, new)
