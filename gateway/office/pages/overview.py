@@ -28,6 +28,7 @@ from mesh.errors import LocalError
 from mesh.messages import sentences
 from mesh.office.hosted import REGISTER_NAME, HostedState
 from mesh.office.join_server import unused_codes
+from mesh.office.location import stall_of
 from mesh.payments.remedies import BackUp
 from mesh.payments.views.night.backend_problems import without_repeated_faults
 from mesh.payments.views.night.report import DeviceState, NightReport, Problem, Severity
@@ -58,6 +59,7 @@ def overview(visit: Visit) -> Page:
         "overview.html",
         report=report,
         has_report=has_registers or not steps,
+        is_stall=stall_of(visit.venue) is not None,
         wording=wording_of(report),
         plain=partial(amount, report),
         **sales,

@@ -1,14 +1,18 @@
 """The checklist of a new event. tests/system follows its test sale to the ledger."""
 
 import pytest
+import trio
 
 from gateway.office.backup_status import BACKUP_PENDING_FILE
+from mesh.payments.formats.currency import Currency
+from reader.program.stall import make_stall
 from tests.support.backups import back_up_in_office
 from tests.support.guest_page import create_office
 from tests.support.office import running_office
 from tests.support.team_event import TeamEvent
 
 UNFOLDED = 'id="setup" class="panel" open'
+PIN_LINK = '<a class="button" href="/wristbands/pin">'
 
 
 def test_new_event_has_no_alarm_and_ticks_its_steps(tmp_path):
@@ -19,6 +23,7 @@ def test_new_event_has_no_alarm_and_ticks_its_steps(tmp_path):
         assert "Prices Next" in page.text
         assert "Done" not in page.text
         assert "amber" not in page.html
+        assert PIN_LINK in page.html
 
         browser.confirm(browser.submit(browser.get("/lists"), "/lists/prices", list=b"product,price\nTea,2\n"))
         page = browser.get("/")
@@ -34,6 +39,12 @@ def test_new_event_has_no_alarm_and_ticks_its_steps(tmp_path):
         assert "Bars and devices Check Waiting to join: Bar A." in page.text
         assert "Backup Done" in page.text
         assert "Test sale Not yet" in page.text
+
+
+def test_stall_is_not_told_of_a_managers_pin(tmp_path):
+    trio.run(make_stall, tmp_path / "stall", "Stall", Currency("EUR", 2), ())
+    with running_office(tmp_path / "stall" / "office") as browser:
+        assert PIN_LINK not in browser.wait_for("/", "Get ready for the first night").html
 
 
 @pytest.mark.full
