@@ -42,7 +42,11 @@ class RegisterError(LocalError):
 
 
 class WrongPin(RegisterError):
-    """A PIN was wrong, which delays further attempts."""
+    """A PIN was wrong, which delays further attempts. A page asks for it again under `title`, if there is one."""
+
+    def __init__(self, message: str, title: str = "") -> None:
+        super().__init__(message)
+        self.title = title
 
 
 class FloatNeeded(RegisterError):

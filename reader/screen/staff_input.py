@@ -30,6 +30,7 @@ from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
 from reader.register.last_top_up import build_correction, ends_with_top_up
 from reader.register.old_rules import rules_obstacle
 from reader.register.own_sales import scan_own_entries
+from reader.register.ownership import MANAGERS_PIN
 from reader.register.permissions import PinNeeded, is_order
 from reader.register.quota import SalesQuota
 from reader.register.reissue import is_account_command, parse_account_command, with_sync_warning
@@ -302,7 +303,8 @@ class StaffInput:
                     is_offline=self._device.site.connection in OUTAGES,
                 )
         except WrongPin as error:
-            raise PinNeeded(message_of(error), f"{line.partition(' override')[0]} override", _("Enter a PIN")) from None
+            verb = f"{line.partition(' override')[0]} override"
+            raise PinNeeded(message_of(error), verb, error.title or MANAGERS_PIN) from None
 
     async def _load_ticket(self, ticket: bytes | None) -> NewOrder:
         self._require_tap(Operation.TOP_UP)

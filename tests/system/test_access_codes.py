@@ -132,6 +132,7 @@ def test_offline_till_asks_once_for_the_managers_pin(tmp_path, stack, require_pr
 
     replace_wristband(staff, number, *"00000000", prompt="Manager's PIN")
     staff.reads("Wrong manager's PIN")
+    staff.reads("Manager's PIN")
     staff.touch(*pin, "OK")
     staff.sees("plain", Headline.BALANCE_TRANSFER)
     till.present()

@@ -16,6 +16,7 @@ from mesh.payments.views.wristbands.number import wristband_number
 from reader.orders.intent import Basket
 from reader.orders.operations import BALANCE_SYNC, OPERATIONS
 from reader.register.access_codes import guest_link_panel, show_access_code
+from reader.register.drawer import WrongPin
 from reader.register.permissions import PinNeeded
 from reader.register.reissue import parse_account_command
 from reader.tap.events import Balance, Red
@@ -109,6 +110,24 @@ async def test_blocked_wristband_accepts_either_pin_and_nothing_else(tmp_path):
             assert order.is_owner_confirmed and order.is_overridden == order.lacks_proof == (pin == PIN)
         with pytest.raises(PinNeeded, match="this till is offline"):
             await parse_account_command(f"{reissue} override {from_desk}", device, None, is_offline=True)
+
+
+@pytest.mark.parametrize(("is_blocked", "is_offline"), [(False, True), (True, True), (True, False)])
+async def test_wrong_pin_is_asked_for_again_under_the_same_title(tmp_path, is_blocked, is_offline):
+    async with open_till(tmp_path, is_blocked=is_blocked) as (device, band, _code):
+        with pytest.raises(PinNeeded) as prompt:
+            await parse_account_command(f"reissue {wristband_number(band.card)}", device, None, is_offline=is_offline)
+        with pytest.raises(WrongPin) as refusal:
+            await parse_account_command(f"{prompt.value.verb} 1234", device, None, is_offline=is_offline)
+        assert refusal.value.title == prompt.value.title
+
+
+@pytest.mark.parametrize("is_offline", [False, True])
+async def test_till_that_lacks_the_block_says_that_the_help_desks_pin_does_not_work(tmp_path, is_offline):
+    async with open_till(tmp_path) as (device, band, _code):
+        line = f"reissue {wristband_number(band.card)} override {replacement_pin(bytes(16), band.card, 1)}"
+        with pytest.raises(WrongPin, match="The help desk's PIN does not work here: ask a manager"):
+            await parse_account_command(line, device, None, is_offline=is_offline)
 
 
 async def test_offline_till_asks_for_the_managers_pin_before_it_records_a_dispute(tmp_path):
