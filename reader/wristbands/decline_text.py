@@ -172,6 +172,14 @@ def ask_for_pin(operation: Operation, card: bytes) -> DeclineText:
     return DeclineText(staff.format(command=override_command(operation, card)), attendee)
 
 
+def payout_above_ceiling(ceiling: str) -> DeclineText:
+    staff = _(
+        "Do not pay out. Try again when this till is online, or send the guest to the office. No PIN lifts the "
+        "wristband's offline limit of {limit}."
+    )
+    return DeclineText(staff.format(limit=ceiling), _UNANSWERED[Operation.PAYOUT].attendee)
+
+
 def check_unanswered(operation: Operation, cause: CheckCause, settlement: SettlementStatus) -> DeclineText:
     advice = _UNANSWERED.get(operation, _SALE)
     action, attendee = advice.staff, advice.attendee

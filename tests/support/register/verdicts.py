@@ -122,6 +122,7 @@ def _of_online_checks():
     )
     causes = (*Limit, *Doubt)
     yield _decline(*_texts(decline_text.reserved_elsewhere(AMOUNT)))
+    yield _decline(*_texts(decline_text.payout_above_ceiling(AMOUNT)))
     for operation in (Operation.SALE, Operation.TOP_UP, Operation.PAYOUT, Operation.REISSUE):
         texts = [
             decline_text.above_ledger_balance(operation, AMOUNT),

@@ -147,6 +147,19 @@ def test_manager_overrides_the_check_within_the_offline_limits(site, till, balan
     assert bool(greens(till.hold(chip))) == is_paid
 
 
+@pytest.mark.parametrize("is_overridden", [False, True])
+@pytest.mark.parametrize("spent_minor", [0, 5000])
+def test_payout_beyond_the_offline_limit_names_it_and_asks_for_no_pin(site, till, spent_minor, is_overridden):
+    chip = site.top_up(till, 20_000)
+    till.is_online = False
+    assert not spent_minor or till.pay(chip, spent_minor)
+    till.happens(Arm(Basket(Operation.PAYOUT, 0, b"t" * 16, is_overridden=is_overridden)))
+    (red,) = reds(till.hold(chip))
+    panel, _seconds = transient_panel(red, EUR)
+    assert "Try again when this till is online" in panel.staff and "offline limit of EUR 150.00" in panel.staff
+    assert panel.pin_prompt is None
+
+
 @pytest.mark.parametrize("is_answered", [True, False])
 def test_override_waits_for_a_reachable_ledger(site, till, is_answered):
     chip, new = site.top_up(till, 2000), site.world.chip(0)
