@@ -1,20 +1,26 @@
 """Every event has a manager's PIN, which its office can show again, but only to those who may use it."""
 
+import re
 import shutil
 from functools import partial
 
 import pytest
 import trio
 
+from mesh.core.kinds import Kind, Operation
 from mesh.office.manager import as_manager
 from mesh.office.manager_pin import read_pin
 from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.sign_off import end_event
 from mesh.office.venue import build_bootstrap, create_venue, edit_document, read_config
+from mesh.payments.entries.override import Override, Waived
+from mesh.payments.entries.reissue_override import ReissueOverride
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.override_pin import is_override_pin
 from reader.program.stall import change_cash_rounding, make_stall
+from tests.support.devices.replicas import store_logs
+from tests.support.guest_page import GuestEvent, create_office
 from tests.support.manager_pin import STORED_PIN, manager_pin
 from tests.support.office import running_office
 from tests.support.rules import make_config
@@ -67,3 +73,19 @@ def test_only_the_organiser_and_managers_see_the_pin(tmp_path):
             with laptop.paired(role, role) as browser:
                 page = browser.get("/wristbands/pin").text
                 assert (pin in page) == may_see and "Create a new PIN" not in page
+
+
+@pytest.mark.full
+def test_uses_have_totals_and_lead_to_their_wristband(tmp_path):
+    with GuestEvent(tmp_path, create_office(tmp_path / "event")) as event:
+        event.till.append(Kind.REISSUE_OVERRIDE, ReissueOverride(event.band.card, 3000, 0).encode())
+        for number, amount_minor in enumerate((1000, 250)):
+            override = Override(bytes([number]) * 16, Operation.PAYOUT, event.band.card, amount_minor, 0, Waived.LEDGER)
+            event.till.append(Kind.OVERRIDE, override.encode())
+        store_logs(event.office / "manager", *event.logs)
+        with running_office(event.office) as browser:
+            page = browser.get("/wristbands/pin")
+            totals = re.findall(r'<dt>([^<]+)</dt><dd>\s*<data value="(\d+)"', page.html)
+            assert totals == [("Total", "4250"), ("Interrupted payouts", "1250"), ("Replacements", "3000")]
+            (address,) = set(re.findall(r'<a class="wristband" href="([^"]+)"', page.html))
+            assert "Forest bar" in browser.get(address).text
