@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from mesh.core.kinds import SELLING, Role
+from mesh.core.text import format_count
 from mesh.office.limits import LIMIT_NAMES
 from mesh.office.planning.draft import CloneAssumptions, PlanDraft, parse_plan_amount, parse_velocity
 from mesh.office.planning.exposure import CloneExposure, CloneThreat, compute_exposure
@@ -93,9 +94,10 @@ def _build_clone_threat(
     )
     if effective_cap is None:
         example_loss = plan.currency.format(threat.exposure_minor(plan.readers))
+        clones_text = format_count(threat.wristbands, "cloned wristband")
         raise BadPlan(
             "Without limits, a cloned wristband can spend any amount. Set the per-tap cap: with --per-tap-cap "
-            f"{EXAMPLE_CAP}, {threat.wristbands} cloned wristbands could cost up to {example_loss}. Use --venue to "
+            f"{EXAMPLE_CAP}, {clones_text} could cost up to {example_loss}. Use --venue to "
             "apply an event's limits"
         )
     return threat

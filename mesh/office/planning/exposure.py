@@ -109,7 +109,7 @@ class CloneThreat:
         return replace(self, limits=replace(self.limits, taps_max=taps))
 
     def halved(self, factor: ExposureFactor) -> CloneThreat:
-        """Return a copy with one factor halved. Integers round down, and the velocity limit stays at least 1."""
+        """Return a copy with one factor halved. Integers round down, but velocity and wristbands stay at least 1."""
         limits = self.limits
         match factor:
             case ExposureFactor.BALANCE:
@@ -128,7 +128,7 @@ class CloneThreat:
             case ExposureFactor.NOTICED:
                 return replace(self, noticed_s=self.noticed_s / 2)
             case ExposureFactor.WRISTBANDS:
-                return replace(self, wristbands=self.wristbands // 2)
+                return replace(self, wristbands=max(1, self.wristbands // 2))
 
 
 LIMITS = (ExposureFactor.CEILING, ExposureFactor.CAP, ExposureFactor.TAPS, ExposureFactor.VELOCITY)

@@ -8,6 +8,7 @@ from typing import Any, Final
 from rich.console import Console
 from rich.table import Table
 
+from mesh.core.text import format_count
 from mesh.office.planning.exposure import LIMITS, CloneExposure, ExposureFactor
 from mesh.office.planning.exposure_plot import terminal_plot
 from mesh.office.planning.plan import format_length
@@ -45,12 +46,12 @@ def explain(exposure: CloneExposure, currency: Currency) -> list[str]:
     """Return paragraphs that explain the clone exposure and the limit that determines it."""
     threat, worst = exposure.threat, exposure.worst
     spent, total = currency.format(threat.spent_minor), currency.format(worst.exposure_minor)
-    at_till = ""
+    clones, at_till = format_count(threat.wristbands, "cloned wristband"), ""
     if threat.tills and threat.till_spent_minor > threat.spent_minor:
         at_till = f", or {currency.format(threat.till_spent_minor)} at a till"
     paragraphs = [
         (
-            f"If no reader can reach another, {threat.wristbands} cloned wristbands can cost up to {total}: all clones "
+            f"If no reader can reach another, {clones} can cost up to {total}: all clones "
             f"of one wristband together spend at most {spent} at each of {worst.parts} readers{at_till}, beyond "
             "its genuine balance. Each replacement of a wristband counts as a further wristband."
         ),
@@ -229,8 +230,9 @@ def _factor_table(exposure: CloneExposure, currency: Currency) -> Table:
         ExposureFactor.CEILING: money(threat.limits.ceiling_minor),
         ExposureFactor.CAP: money(threat.per_tap_cap_minor),
         ExposureFactor.TAPS: str(threat.taps),
-        ExposureFactor.WRISTBANDS: str(threat.wristbands),
     }
+    if threat.wristbands > 1:
+        terms[ExposureFactor.WRISTBANDS] = str(threat.wristbands)
     for halving in exposure.halvings:
         if halving.factor in terms:
             table.add_row(halving.factor.value, terms[halving.factor], money(halving.exposure_minor))

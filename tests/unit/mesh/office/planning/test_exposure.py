@@ -161,6 +161,14 @@ def test_option_overrides_the_file(example, options):
     assert figures(example, *options)["exposure_minor"] < figures(example)["exposure_minor"]
 
 
+def test_one_wristband_is_singular_and_is_not_halved(example):
+    words = " ".join(run(example, "--wristbands", "1").stdout.split())
+    assert "1 cloned wristband can cost" in words and "number of cloned wristbands" not in words
+    report = figures(example, "--wristbands", "1")
+    assert report["halved"]["wristbands"] == report["exposure_minor"]
+    assert "1 cloned wristband could" in " ".join(run("--zone", "main=5", "--wristbands", "1").stderr.split())
+
+
 def test_pace_is_only_a_what_if_option(example):
     usual, slow = figures(example), figures(example, "--noticed", "1s")
     assert slow["paced_exposure_minor"] < slow["exposure_minor"] == usual["exposure_minor"]
