@@ -28,6 +28,8 @@ from reader.wristbands.offline_limits import Doubt
 from reader.wristbands.statement import REISSUE_REASONS
 
 MANAGERS_PIN: Final = _("Manager's PIN")
+_MANAGERS_PIN_FOR_LOST: Final = _("Reported lost: manager's PIN")
+_HELP_DESKS_PIN: Final = _("Replacement PIN from the help desk")
 _OWNERS_CHIP: Final = REISSUE_REASONS - {DeclineReason.REPLACED}
 """The declines of a chip that still proves ownership. The owner of a replaced one has given it up as lost."""
 
@@ -69,7 +71,8 @@ async def clear_replacement(device: Device, card: bytes, proof: Proof, counter: 
         from_desk = [replacement_pin(config.card_id_key, card, one.blocked_ms) for one in blocks] if config else []
         is_proven = any(hmac.compare_digest(proof.pin.encode(), pin.encode()) for pin in from_desk)
         if not is_proven:
-            await check_manager_pin(device, proof.pin, is_lost=bool(blocks))
+            refusal = _refuse_pin(is_lost=bool(blocks), needs_manager=counter.is_offline and not is_stall)
+            await check_manager_pin(device, proof.pin, refusal, is_lost=bool(blocks))
             has_proof = _was_declined_for_pin(card, counter) or (not blocks and _is_chip_presented(card, counter))
             return Clearance(is_overridden=True, lacks_proof=not has_proof, is_owner_confirmed=bool(blocks))
 
@@ -99,19 +102,28 @@ def _was_declined_for_pin(card: bytes, counter: AtCounter) -> bool:
             return False
 
 
-async def check_manager_pin(device: Device, pin: str, *, is_lost: bool = False) -> None:
-    """Raise `RegisterError` unless this is the event's manager's PIN."""
+async def check_manager_pin(
+    device: Device, pin: str, refusal: WrongPin | None = None, *, is_lost: bool = False
+) -> None:
+    """Raise `RegisterError` unless this is the event's manager's PIN. `refusal` is the error for a wrong one."""
     config = device.venue.document()
     stored = None if config is None else config.override_pin
     if stored:
         is_right = await device.surroundings.in_thread(partial(is_override_pin, stored, pin))
         if is_right:
             return
-    if is_lost:
-        raise WrongPin(_("wrong replacement PIN: send the guest to the help desk. Nothing was changed"))
-    if not stored:
+    if not stored and not is_lost:
         raise RegisterError(_("sync this till with the office: it has no manager's PIN yet. Nothing was changed"))
-    raise WrongPin(_("wrong manager's PIN. Nothing was changed"))
+    raise refusal or WrongPin(_("wrong manager's PIN. Nothing was changed"))
+
+
+def _refuse_pin(*, is_lost: bool, needs_manager: bool) -> WrongPin:
+    """Return the error for a replacement's wrong PIN. Without the block, a till cannot recognise the help desk's."""
+    if is_lost and not needs_manager:
+        text = _("wrong replacement PIN: send the guest to the help desk. Nothing was changed")
+        return WrongPin(text, _HELP_DESKS_PIN)
+    text = _("wrong manager's PIN. The help desk's PIN does not work here: ask a manager. Nothing was changed")
+    return WrongPin(text, _MANAGERS_PIN_FOR_LOST if is_lost else MANAGERS_PIN)
 
 
 def _ask_for_managers_pin(command: str, *, is_lost: bool) -> PinNeeded:
@@ -122,7 +134,7 @@ def _ask_for_managers_pin(command: str, *, is_lost: bool) -> PinNeeded:
         on_page="this till is offline: a manager must confirm the owner, and enter the manager's PIN. The office "
         "shows it under Wristbands. Nothing was changed"
     )
-    title = _("Reported lost: manager's PIN") if is_lost else MANAGERS_PIN
+    title = _MANAGERS_PIN_FOR_LOST if is_lost else MANAGERS_PIN
     warning = _("This wristband was reported lost") if is_lost else ""
     return PinNeeded(join(". ", (text.format(command=command), warning)), f"{command} override", title)
 
@@ -133,7 +145,7 @@ def _ask_for_help_desk(command: str) -> PinNeeded:
         "PIN. Nothing was changed"
     ).vary(on_page="this wristband was reported lost: the help desk must confirm its owner. Nothing was changed")
     verb = f"{command} override"
-    return PinNeeded(text.format(command=verb), verb, _("Replacement PIN from the help desk"))
+    return PinNeeded(text.format(command=verb), verb, _HELP_DESKS_PIN)
 
 
 def _ask_for_proof(card: bytes, command: str) -> PinNeeded:

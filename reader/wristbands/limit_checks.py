@@ -57,7 +57,7 @@ def check_offline_limits(
         return None
     if response is not None:
         return _refused_by_service(tap, response.verdict)
-    return _require_online_check(tap, settlement, current.encode(), cause)
+    return _require_online_check(tap, settlement, current.encode(), cause, terms)
 
 
 def _check_first_credit(
@@ -154,7 +154,7 @@ def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueT
         return None
     response = old_status.response
     if response is None:
-        return _require_online_check(tap, old_status, tap.about, Doubt.UNAPPROVED)
+        return _require_online_check(tap, old_status, tap.about, Doubt.UNAPPROVED, terms)
     if response.verdict is CheckVerdict.ALLOWED:
         return _check_approved_amount(tap, response.allowed_minor, old_status, terms)
     return _refused_by_service(tap, response.verdict)
@@ -187,7 +187,7 @@ def _outdated(tap: TapRequest, presumed_verdict: CheckVerdict) -> TapRefusal:
 
 
 def _require_online_check(
-    tap: TapRequest, settlement: SettlementStatus, record: bytes, cause: CheckCause
+    tap: TapRequest, settlement: SettlementStatus, record: bytes, cause: CheckCause, terms: VenueTerms
 ) -> TapRefusal:
     """Decline a tap that lacks a response about `record`. Ask once, even if the service seems unreachable."""
     limit = cause if isinstance(cause, Limit) else Limit.CEILING  # A request has no value for a doubt.
@@ -210,6 +210,11 @@ def _require_online_check(
 
     if cause is Doubt.UNAPPROVED:
         return decline(DeclineReason.CHECK_UNANSWERED, decline_text.ask_for_pin(tap.operation, request.card))
+
+    is_payout = tap.operation is Operation.PAYOUT and not tap.is_top_up_void
+    if is_payout and cause is Limit.CEILING and settlement.is_offline:
+        ceiling = terms.currency.format(terms.limits.ceiling_minor)
+        return decline(DeclineReason.CHECK_UNANSWERED, decline_text.payout_above_ceiling(ceiling))
 
     is_above_account = tap.amount_minor > (settlement.account_minor or 0)
     if tap.operation is Operation.SALE and settlement.may_be_forged and is_above_account:
