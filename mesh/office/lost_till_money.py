@@ -6,6 +6,7 @@ arrived for it, and none is left of a cash payout that the till never synced. Ei
 
 import hashlib
 from collections.abc import Iterator
+from typing import Final
 
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.lost_tills import find_lost_tills
@@ -15,6 +16,13 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.workplaces import adjusted_bar
+
+_COUNT_ERROR_SHARE: Final = 0.1
+
+
+def is_shortage_of(amount_minor: int, shortage_minor: int) -> bool:
+    """Return True if a count lacks just this amount. Few counts are exact."""
+    return abs(shortage_minor - amount_minor) <= _COUNT_ERROR_SHARE * amount_minor
 
 
 def repayment_subject(first_credit: ManagerAdjustment) -> bytes:

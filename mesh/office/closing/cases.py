@@ -22,7 +22,7 @@ from mesh.core.kinds import Kind, Operation
 from mesh.core.text import format_list
 from mesh.messages import Message, _, join, message_of, sentences, with_full_stop
 from mesh.office.cases import case_entries
-from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
+from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope, as_entries
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
@@ -31,6 +31,7 @@ from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.payable import Hold
+from mesh.payments.views.wristbands.adjustments import adjustment_id, spent_expired_minor, superseding
 from mesh.payments.views.wristbands.answers import draft_answer, refused_clones, unreimbursed_clones
 from mesh.payments.views.wristbands.cases import Branch
 from mesh.payments.views.wristbands.charges import ChargeDraft
@@ -63,6 +64,7 @@ def case_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> I
     in_doubt = _wristbands_in_doubt(holdings) if only is None else only
     candidates = sorted(in_doubt, key=lambda card: (len(cards.predecessors(card)), card))
     for card in track(candidates, "Checking cases"):
+        yield from drafter.undo_early_expiry(card)
         yield from drafter.undo_repeated_reissue(card)
         yield from drafter.answer_questions(card)
 
@@ -167,6 +169,24 @@ class _CaseDrafter:
             _("{amount} was spent at {places}.").format(amount=money(gross_debit(use.undecided)), places=places),
             _("That includes {amount} in cash.").format(amount=money(use.cash_minor)) if use.cash_minor else "",
             _("The cap is {amount}.").format(amount=money(cap_minor)),
+        )
+
+    def undo_early_expiry(self, card: bytes) -> Iterator[Outcome]:
+        """Restore money that expired although it had been moved, so that no replacement is charged for it."""
+        account = self._cards.account(card)
+        if not outgoing_reissues(account) or not (spent_minor := spent_expired_minor(account)):
+            return
+        expiry = next(signed.body for signed in account.adjustments if signed.body.reason is Reason.EXPIRY)
+        lowered = replace(expiry, wristband_minor=expiry.wristband_minor + spent_minor)
+        detail = _("{amount} expired before it was known to have been moved or spent.")
+        yield Outcome(
+            id=adjustment_id(expiry),
+            topic=_("Money on replaced wristbands"),
+            card=card,
+            detail=detail.format(amount=self._config.currency.format(spent_minor)),
+            options={"cancel": _("Cancel that part")},
+            chosen="cancel",
+            entries=as_entries([superseding(account, lowered)]),
         )
 
     def undo_repeated_reissue(self, card: bytes) -> Iterator[Outcome]:

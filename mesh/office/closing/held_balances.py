@@ -20,7 +20,7 @@ from mesh.core.kinds import Kind
 from mesh.messages import _, sentences
 from mesh.office.approvals import awaits_payout, find_open_approvals, may_be_paid_out
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope, as_entries
-from mesh.office.lost_till_money import Shortages, possible_replacements, repayment_subject
+from mesh.office.lost_till_money import Shortages, is_shortage_of, possible_replacements, repayment_subject
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.charges import draft_ticket_charge
@@ -38,7 +38,6 @@ from mesh.payments.views.tickets.duplicates import all_duplicates, duplicates_on
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
 from mesh.payments.views.wristbands.number import wristband_number
 
-_COUNT_ERROR_SHARE: Final = 0.1
 _IN_DOUBT: Final = _("Adjustments that later entries put in doubt")
 
 
@@ -93,8 +92,7 @@ def _judge_payout(approval: Approval, shortage_minor: int | None) -> str:
     """A shortage of another amount proves no payout, and doubt charges no guest."""
     if shortage_minor is None:
         return OPEN  # Releasing it now would let a guest who got the cash claim it again.
-    is_lacking = abs(shortage_minor - approval.amount_minor) <= _COUNT_ERROR_SHARE * approval.amount_minor
-    return "paid" if is_lacking else "release"
+    return "paid" if is_shortage_of(approval.amount_minor, shortage_minor) else "release"
 
 
 def _find_replacement(holdings: Holdings, approval: Approval, serial: int) -> ManagerAdjustment | None:

@@ -34,6 +34,7 @@ from mesh.office.closing.interrupted_taps import interrupted_tap_outcomes
 from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, guest_items
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
 from mesh.office.closing.taps import missing_tap_outcomes
+from mesh.office.closing.unpaid_credits import unpaid_credit_outcomes
 from mesh.office.closing.untrusted_sales import untrusted_sales_outcomes
 from mesh.office.manager import append_groups, as_manager, manager_holdings
 from mesh.office.payouts.directory import restore_obstacles
@@ -70,6 +71,7 @@ _AT_ANY_TIME: Final[Sequence[_Drafter]] = (missing_tap_outcomes, stand_in_outcom
 _AFTER_THE_END: Final[Sequence[_Drafter]] = (
     interrupted_tap_outcomes,
     reservation_outcomes,
+    unpaid_credit_outcomes,
     case_outcomes,
     ticket_outcomes,
     carry_over_outcomes,

@@ -10,15 +10,15 @@ from dataclasses import replace
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation, Role
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.transaction import MOVED_AWAY
-from mesh.payments.entries.wristband_record import decode_record
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY
+from mesh.payments.entries.wristband_record import decode_record, record_hash
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.adjusting.nights import TapNights
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
 from mesh.payments.views.adjusting.writers import GapWriters
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.unfinished_top_ups import listed_top_ups
-from mesh.payments.views.wristbands.adjustments import second_subject
+from mesh.payments.views.wristbands.adjustments import credited_top_ups, second_subject
 from mesh.payments.views.wristbands.gap_search import HistoryGap
 from mesh.payments.views.wristbands.gap_split import CountAs, GapSplit, split_gap, split_returns
 
@@ -47,12 +47,15 @@ class GapDrafter:
         self._deposits_minor = deposits_minor
         self._count_as = count_as
         listed = listed_top_ups(views).values()
+        self._torn_tills = {torn.tap.tap_id: torn.till for torn in listed}
         self._torn_top_ups = {torn.tap.card: torn for torn in listed if not torn.is_refund}
         self._torn_refunds = {(torn.tap.card, torn.serial) for torn in listed if torn.is_refund}
 
     def draft_gap(self, gap: HistoryGap, credited_minor: int) -> Iterator[UnpostedTaps]:
         """Yield one or two drafts. `credited_minor` is what a manager has already credited for lost top-ups."""
         doubt = self._writers.find_doubt(gap)
+        if doubt is Doubt.IN_SERVICE and self._is_forgotten_top_up(gap):
+            doubt = None
         device = self._writers.choose_device(gap, doubt)
         split = self._split(gap, device, credited_minor)
 
@@ -64,7 +67,7 @@ class GapDrafter:
             doubt = Doubt.UNKNOWN_CREDIT
 
         cancelled_minor = self._possibly_cancelled_minor(gap)
-        for part in self._draft_parts(gap, device, doubt, split, is_ticket=is_ticket):
+        for part in self._draft_parts(gap, device, doubt, split, credited_minor, is_ticket=is_ticket):
             debits_minor = max(0, part.draft.sales_minor) + max(0, -part.draft.top_ups_minor)
             forgiven_minor = min(cancelled_minor, debits_minor)
             cancelled_minor -= forgiven_minor
@@ -82,23 +85,59 @@ class GapDrafter:
                 cancelled_minor=forgiven_minor,
             )
 
-    def draft_repeat(self, gap: HistoryGap) -> UnpostedTaps | None:
-        """Pay for a cancelled sale that a lost device may have made again, which writes the very same record.
+    def _is_forgotten_top_up(self, gap: HistoryGap) -> bool:
+        """Return True if the gap is the write of a torn top-up, which its till forgot when that was credited."""
+        tills = (
+            self._torn_tills.get(tap_id)
+            for tap_id, amount_minor in credited_top_ups(self._views.cards.account(gap.card)).items()
+            if gap.writes == 1 and amount_minor == gap.change_minor
+        )
+        return any(till in gap.witness.writers and self._writers.is_finished(till.serial) for till in tills if till)
 
-        The guest is not charged, since the record may as well be that of the cancelled sale.
+    def is_torn_top_up_within(self, gap: HistoryGap, amount_minor: int) -> bool:
+        """Return True if a torn top-up of this amount is among a gap's credits, since no till's entries are missing."""
+        if gap.writes == 1 or self._writers.has_lost(Role.TILL):
+            return False
+        if gap.amounts.credited_minor == amount_minor:
+            return True
+        split = self._split(gap, self._writers.choose_device(gap, None), credited_minor=0)
+        return split.top_ups_minor >= (1 if gap.amounts.credited_minor is None else amount_minor)
+
+    def draft_repeat(self, gap: HistoryGap) -> UnpostedTaps | None:
+        """Pay for a cancelled sale or top-up that a lost device may have made again, which writes the very same record.
+
+        The record may as well be that of the cancelled tap, so the guest gets such a top-up, and pays for no such sale.
         """
         if not (gap.is_cancelled and gap.is_change_exact and self._rules.pays_repeated_sales):
             return None
+        subject = second_subject(gap.record.hash)
         aborting_keys = self._views.cards.given_up_by(gap.record.hash)
         device = next((lost for lost in self._writers.lost_devices() if lost.log_key in aborting_keys), None)
         if device is None or self._has_logged_since(device, gap):
             return None
-        sales_minor = self._split(gap, device, credited_minor=0).sales_minor
-        if sales_minor <= 0:
+        split = self._split(gap, device, credited_minor=0)
+        if (top_up_minor := split.top_ups_minor) > 0:
+            draft = replace(self._draft(gap, device, top_ups_minor=top_up_minor), subject=subject)
+            doubt, suspects = self._writers.find_doubt(gap), self._writers.find_suspects(gap)
+            return UnpostedTaps(draft, device, doubt, 0, suspects=suspects, maybe_unpaid_minor=top_up_minor)
+        if (sales_minor := split.sales_minor) <= 0:
             return None
-        draft = self._draft(gap, device, sales_minor=sales_minor)
-        draft = replace(draft, subject=second_subject(gap.record.hash), wristband_minor=0)
+        draft = replace(self._draft(gap, device, sales_minor=sales_minor), subject=subject, wristband_minor=0)
         return UnpostedTaps(draft, device, doubt=None, purchases_minor=-sales_minor, cancelled_minor=sales_minor)
+
+    def withdraw_repeats(self, card: bytes) -> Iterator[UnpostedTaps]:
+        """Cancel what was posted for repeats at devices that have since come back without them."""
+        cards = self._views.cards
+        repeats = {
+            second_subject(record_hash(write.record)[:HASH_PREFIX_BYTES]) for write in cards.aborted_writes(card)
+        }
+        for body, *_ in cards.account(card).adjustments:
+            is_posted = (
+                body.subject in repeats and any(body.amounts) and body.gap and body.gap.first_seq == body.gap.last_seq
+            )
+            if is_posted and self._writers.is_finished(body.serial):
+                device = next((known for known in self._views.devices.all() if known.serial == body.serial), None)
+                yield UnpostedTaps(body.cancelled(), device, doubt=None, purchases_minor=0)
 
     def _has_logged_since(self, device: DeviceCertificate, gap: HistoryGap) -> bool:
         """Return True if a device's known payments reach the time at which the wristband moved on from a gap."""
@@ -172,6 +211,7 @@ class GapDrafter:
         device: DeviceCertificate | None,
         doubt: Doubt | None,
         split: GapSplit,
+        credited_minor: int,
         *,
         is_ticket: bool,
     ) -> list[UnpostedTaps]:
@@ -197,8 +237,9 @@ class GapDrafter:
         first, second = self._draft_for_one_device(gap, device, split, is_ticket=is_ticket)
         second = replace(second, subject=second_subject(gap.record.hash))
         # If only purchases are accepted, they count as far as they lowered the balance. Of sales of 30.00 beside a
-        # top-up of 20.00, that is 10.00.
-        balance_fall_minor = second.wristband_minor - gap.change_minor
+        # top-up of 20.00, that is 10.00. A top-up that a manager has credited is no part of that doubt.
+        proven_minor = max(0, min(credited_minor, split.top_ups_minor))
+        balance_fall_minor = second.wristband_minor - gap.change_minor + proven_minor
         spent_minor = max(0, min(split.sales_minor, balance_fall_minor))
         parts = [UnpostedTaps(first, device, doubt, purchases_minor=-spent_minor)]
         # An empty second adjustment is needed only to cancel that of an earlier decision.

@@ -24,7 +24,7 @@ from mesh.payments.views.adjusting.writers import GapWriters
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.missing_taps import ReadEntry, wristband_source
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, unfinished_top_ups
+from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, adjustment_for, unfinished_top_ups
 from mesh.payments.views.workplaces import with_bar
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import superseding
@@ -73,7 +73,9 @@ class TapSearch:
     def find(self, cards: Iterable[bytes] | None = None, *, with_posted: bool = False) -> list[UnpostedTaps]:
         """Search some wristbands, or all. `with_posted` includes earlier adjustments, so that they can be revised."""
         wanted = None if cards is None else set(cards)
-        unfinished = list(unfinished_top_ups(self._views, with_posted=with_posted, only=wanted))
+        listed = list(unfinished_top_ups(self._views, with_posted=True, only=wanted))
+        unfinished = [top_up for top_up in listed if with_posted or not adjustment_for(self._views.cards, top_up)]
+        torn = {top_up.tap.card: top_up for top_up in listed if not top_up.is_refund}
         if wanted is None:
             overview = scan_wristbands(self._views.tables, self._views.trust, {}, self._views.money_rules())
             wanted = {*overview.plain_with_gaps, *overview.others, *self._views.cards.sightings.all_cards()}
@@ -81,26 +83,27 @@ class TapSearch:
         found = [
             taps
             for card in track(sorted(wanted), "Searching for missing taps")
-            for taps in self._search(card, with_posted=with_posted)
+            for taps in self._search(card, torn.get(card), with_posted=with_posted)
         ]
         for top_up in unfinished:
             found += self._draft_unfinished(top_up)
         return found
 
-    def _search(self, card: bytes, *, with_posted: bool) -> Iterator[UnpostedTaps]:
+    def _search(self, card: bytes, torn: UnfinishedTopUp | None, *, with_posted: bool) -> Iterator[UnpostedTaps]:
         cards = self._views.cards
         account = cards.account(card)
         posted = {signed.body.subject for signed in account.adjustments}
         # A manager's credits for lost top-ups explain the gaps' top-ups, oldest first, until they are used up.
         credited_minor = _credited_top_ups_minor(account)
-        gaps = list(search_history(cards, card, self._witnesses(card)))
-        for repeat in filter(None, map(self._drafter.draft_repeat, gaps)):
-            if with_posted or repeat.draft.subject not in posted:
-                yield replace(repeat, draft=superseding(account, repeat.draft))
+        gaps = list(map(_with_renewed_spending, search_history(cards, card, self._witnesses(card))))
+        repeats = filter(None, map(self._drafter.draft_repeat, gaps))
+        wanted = (repeat for repeat in repeats if with_posted or repeat.draft.subject not in posted)
+        for repeat in (*wanted, *self._drafter.withdraw_repeats(card)):
+            yield replace(repeat, draft=superseding(account, repeat.draft))
+        if torn and (within := self._find_torn_write(gaps, torn)):
+            gaps = [_without_credit(gap, torn.tap.amount_minor) if gap is within else gap for gap in gaps]
         shortfall_minor = _chip_shortfall_minor(account)
-        for gap, balance_sync_minor in _drop_aborts_and_balance_syncs(
-            gaps, shortfall_minor, is_credited=self._credits_syncs
-        ):
+        for gap, sync_minor in _drop_aborts_and_balance_syncs(gaps, shortfall_minor, is_credited=self._credits_syncs):
             if gap.is_untrusted:
                 continue  # It has an entry, from which it is drafted below.
             is_revised = with_posted and gap.record.hash in posted
@@ -108,12 +111,18 @@ class TapSearch:
                 continue
             first, *others = self._drafter.draft_gap(gap, credited_minor)
             may_be_payout = first.draft.sales_minor > 0 and _empties_account_at_till(gap, shortfall_minor)
-            for found in (replace(first, balance_sync_minor=balance_sync_minor, may_be_payout=may_be_payout), *others):
+            first = replace(first, balance_sync_minor=0 if self._credits_syncs else sync_minor)
+            for found in (replace(first, may_be_payout=may_be_payout), *others):
                 credited_minor -= max(0, found.draft.top_ups_minor)
-                yield replace(found, draft=superseding(account, found.draft))
+                unpaid_minor = _maybe_unpaid_minor(found.draft, sync_minor, torn)
+                yield replace(found, draft=superseding(account, found.draft), maybe_unpaid_minor=unpaid_minor)
         for txn in self._in_suspense(account):
             if with_posted or txn.written not in posted:
                 yield self._draft_untrusted(card, account, txn)
+
+    def _find_torn_write(self, gaps: Iterable[HistoryGap], torn: UnfinishedTopUp) -> HistoryGap | None:
+        """A torn top-up has an adjustment of its own, so the gap that has its write must not post it again."""
+        return next((gap for gap in gaps if self._drafter.is_torn_top_up_within(gap, torn.tap.amount_minor)), None)
 
     def _witnesses(self, card: bytes) -> list[WitnessedRecord]:
         """Add what revoked devices saw after their cutoff, if a trusted device signed it: no thief can forge that."""
@@ -270,6 +279,15 @@ def _purchase_minor(txn: Transaction) -> int:
     return txn.delta_minor if txn.operation in {Operation.SALE, Operation.VOID} else 0
 
 
+def _with_renewed_spending(gap: HistoryGap) -> HistoryGap:
+    """If a gap's first write renewed the offline limits, its last record counts exactly the gap's debits."""
+    is_renewed_first = gap.writes > 1 and gap.record.allowance_seq == gap.extent.first_seq - 1
+    credited_minor = gap.change_minor + gap.record.spent
+    if gap.amounts.credited_minor is None and gap.is_change_exact and is_renewed_first and credited_minor >= 0:
+        return replace(gap, amounts=replace(gap.amounts, spent_minor=gap.record.spent, credited_minor=credited_minor))
+    return gap
+
+
 def _chip_shortfall_minor(account: WristbandAccount) -> int:
     """Return what the account has gained without a tap, and no known balance sync has written to the chip."""
     synced_minor = sum(txn.amount_minor for txn in account.counted if txn.operation == CORRECTED)
@@ -279,7 +297,7 @@ def _chip_shortfall_minor(account: WristbandAccount) -> int:
 def _drop_aborts_and_balance_syncs(
     gaps: Iterable[HistoryGap], shortfall_minor: int, *, is_credited: bool
 ) -> Iterator[tuple[HistoryGap, int]]:
-    """Yield the gaps without cancelled taps, each with the credit that was left out of it as a balance sync.
+    """Yield the gaps without cancelled taps, each with its credit if that may be a balance sync.
 
     A balance sync raises the chip to its account, and moves no money. A top-up of that amount leaves the same record,
     so the guest is credited, and the venue risks that amount (spec/adjustments.md, "What the office drafts"). Earlier
@@ -298,9 +316,8 @@ def _drop_aborts_and_balance_syncs(
         # A cancelled write with the same counter is on another chip, so this one does not lack its amount.
         on_copies_minor = cancelled_debits_by_seq[gap.extent.last_seq]
         if _may_sync_balance(gap, shortfall_minor - on_copies_minor):
-            shortfall_minor = 0
-            left_out_minor = 0 if is_credited else gap.amounts.credited_minor or 0
-            yield _without_credit(gap, left_out_minor), left_out_minor
+            sync_minor, shortfall_minor = shortfall_minor - on_copies_minor, 0
+            yield _without_credit(gap, 0 if is_credited else sync_minor), sync_minor
         else:
             yield gap, 0
 
@@ -311,6 +328,12 @@ def _may_sync_balance(gap: HistoryGap, shortfall_minor: int) -> bool:
     return is_at_till and shortfall_minor > 0 and gap.amounts.credited_minor == shortfall_minor
 
 
+def _maybe_unpaid_minor(draft: ManagerAdjustment, sync_minor: int, torn: UnfinishedTopUp | None) -> int:
+    """Return the part of a gap's top-ups that may be a balance sync, or the write or sync of another till's top-up."""
+    torn_minor = torn.tap.amount_minor if torn and torn.serial != draft.serial else 0
+    return next((minor for minor in (sync_minor, torn_minor) if 0 < minor <= draft.top_ups_minor), 0)
+
+
 def _empties_account_at_till(gap: HistoryGap, shortfall_minor: int) -> bool:
     """Return True if a till left exactly what the chip shows beyond its account, as a payout does."""
     is_at_till = any(Role.TILL in writer.roles for writer in gap.witness.writers)
@@ -318,9 +341,10 @@ def _empties_account_at_till(gap: HistoryGap, shortfall_minor: int) -> bool:
 
 
 def _without_credit(gap: HistoryGap, left_out_minor: int) -> HistoryGap:
+    credited_minor = gap.amounts.credited_minor
     return replace(
         gap,
-        amounts=replace(gap.amounts, credited_minor=(gap.amounts.credited_minor or 0) - left_out_minor),
+        amounts=replace(gap.amounts, credited_minor=credited_minor and credited_minor - left_out_minor),
         change_minor=gap.change_minor - left_out_minor,
-        is_change_exact=False,  # A top-up and a balance sync look the same, so a manager must decide.
+        is_change_exact=False,  # A record does not show which kind of credit it has, so a manager must decide.
     )

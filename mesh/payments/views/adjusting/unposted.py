@@ -52,6 +52,8 @@ class UnpostedTaps:
     """The serials of the devices whose keys could have forged these taps, if they were stolen."""
     balance_sync_minor: int = 0
     """A credit that the draft leaves out, because it looks like a balance sync."""
+    maybe_unpaid_minor: int = 0
+    """A top-up in the draft whose record is also that of a write for which its till took no money."""
     may_be_payout: bool = False
     """True if the draft has sales that may be the payout of an account which had less than its chip."""
     cancelled_minor: int = 0

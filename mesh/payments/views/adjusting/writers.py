@@ -36,7 +36,7 @@ class GapWriters:
         devices = {device.serial: device for device in views.devices.all()}
 
         self._named = {device.serial for device in given_up}
-        lost = self._named | lost_serials(views, nights)
+        self._lost = lost = self._named | lost_serials(views, nights)
         sign_offs = (signed.body for signed in views.closes.sign_offs())
         self._given_up = lost | {body.serial for body in sign_offs if body.type is not SignOffType.CLOSED}
 
@@ -62,6 +62,10 @@ class GapWriters:
 
     def have_all_closed(self) -> bool:
         return not self._unclosed
+
+    def is_finished(self, serial: int | None) -> bool:
+        """Return True if a device is in service and has closed every night, so that none of its entries is missing."""
+        return serial is not None and serial not in self._unclosed | self._lost
 
     def find_doubt(self, gap: HistoryGap) -> Doubt | None:
         """Return the first reason why the records do not prove a gap, if there is one."""

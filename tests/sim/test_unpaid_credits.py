@@ -1,0 +1,143 @@
+"""Writes at lost devices that may have moved no money count once, or at the venue's expense (spec/adjustments.md)."""
+
+import pytest
+
+from mesh.office.closing.outcome import Answers
+from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
+from tests.simulators.people.money import adjustments, closing, search, treasurer
+from tests.simulators.people.money.excuses import Excuse
+from tests.simulators.people.money.scenes import after, play
+
+pytestmark = pytest.mark.full
+
+OWN_TILLS = "place_register#3 place_register@B#3"
+TORN = "top_up=100 top_up=20!ac partition@C buy@C=7 buy@C=4 buy@C=2 buy@C=4 lose@C"
+GIFT, KEPT = "top_up give_to_guest=20 partition@B", "top_up top_up=20#4!bc"
+PAIRS = {
+    # A history in which the lost till took no money, and one in which it took 20.00. Then the balance with that.
+    "balance_sync": (f"{GIFT} ask_at_till@B", f"{GIFT} top_up@B=20", 48),
+    "completion_and_sync": (f"{KEPT} partition@B ask_at_till@B", f"{KEPT} partition@B top_up@B=20", 48),
+    "sync_after_a_known_completion": (
+        f"{KEPT} check_balance@B partition@B ask_at_till@B",
+        f"{KEPT} check_balance@B partition@B top_up@B=20",
+        48,
+    ),
+    "cancelled_top_up": ("top_up top_up@B=20#2!ac partition@B", "top_up top_up@B=20#2!bc partition@B top_up@B=20", 28),
+    "torn_write": (
+        "top_up top_up=20#4!ac partition@B buy@B=2 buy@B=2",
+        "top_up top_up=20#4!bc partition@B top_up@B=20 buy@B=2 buy@B=2",
+        44,
+    ),
+}
+
+
+def close(story):
+    outcome = search.run_history(search.parse_history(story))
+    assert not outcome.violations, f"\n{outcome}"
+    return outcome
+
+
+def payable(festival):
+    return sum(festival.payable(band).amount_minor for _, band in festival.wristbands()) / 100
+
+
+def confirm_and_count(festival):
+    closing.gather(festival)
+    adjustments.assign_traders(festival)
+    play(festival, "confirm_outcomes")
+    festival.is_hurried = True
+    treasurer.enter_takings(festival)
+
+
+@pytest.mark.parametrize("tills", [OWN_TILLS, ""], ids=["organiser's", "trader's"])
+@pytest.mark.parametrize("name", PAIRS)
+def test_guest_is_credited_until_the_count_lacks_the_amount(name, tills):
+    unpaid, paid, balance = PAIRS[name]
+    for story, counted in ((unpaid, balance - 20), (paid, balance)):
+        with after(f"{tills} {story} lose@B buy@C=2") as festival:
+            confirm_and_count(festival)
+            assert payable(festival) == balance
+            play(festival, "confirm_outcomes")
+            assert payable(festival) == counted
+            assert not festival.violations
+
+
+def test_shortage_of_another_amount_cancels_nothing():
+    with after(f"{OWN_TILLS} {GIFT} top_up@B=20 lose@B buy@C=2 pocket_cash=5") as festival:
+        confirm_and_count(festival)
+        assert not has_unsigned_outcomes(festival.office)
+
+
+def test_manager_can_keep_a_credit_that_the_count_lacks():
+    with after(f"{OWN_TILLS} {GIFT} ask_at_till@B lose@B buy@C=2") as festival:
+        confirm_and_count(festival)
+        (row,) = plan_closing(festival.copy_office("Office", festival.venue.office).as_holdings()).outcomes
+        snapshot = festival.copy_office("Office", festival.venue.office).as_holdings()
+        for kind, body in plan_closing(snapshot, Answers(changes={row.id: "keep"})).entries:
+            festival.venue.publish(kind, body)
+        assert payable(festival) == 48
+        assert not has_unsigned_outcomes(festival.office)
+
+
+@pytest.mark.parametrize("manager", [" hurried", ""], ids=["hurried", "informed"])
+@pytest.mark.parametrize("story", [story for *stories, _ in PAIRS.values() for story in stories])
+def test_no_guest_or_trader_lacks_anything(story, manager):
+    close(f"{story} lose@B buy@C=2{manager}")
+
+
+@pytest.mark.parametrize("manager", [" hurried", ""], ids=["hurried", "informed"])
+@pytest.mark.parametrize(
+    "story",
+    [
+        f"{TORN} pay_out",
+        f"{TORN} buy@B",
+        f"Bob.buy_cups {TORN} buy@B",
+        " ".join(f"Bob.{word}" for word in f"{TORN} buy@B".split()),
+        "top_up=100 copy top_up=30#4!ac thief.buy=50 top_up=50",
+        "top_up=50 top_up@B=20#2!ac partition@B lose@B buy write_off confirm_outcomes find",
+        "top_up=50 buy@C=5!ac buy lose@C write_off find",
+    ],
+    ids=[
+        "completed",
+        "listed",
+        "with deposits",
+        "unsigned",
+        "forgotten",
+        "top-up was not repeated",
+        "nor was the sale",
+    ],
+)
+def test_torn_tap_counts_exactly(story, manager):
+    assert close(story + manager).excused.keys() <= {Excuse.STALE_READER, Excuse.UNREIMBURSED_THEFT}
+
+
+@pytest.mark.parametrize("manager", [" hurried", ""], ids=["hurried", "informed"])
+@pytest.mark.parametrize("guest", ["", "Bob."], ids=["signed", "unsigned"])
+def test_sale_is_not_netted_with_a_top_up_after_the_limits_were_renewed(guest, manager):
+    story = "top_up=50 buy partition@B buy@B top_up@B=20 buy@B=2 buy@B=2 lose@B check_balance"
+    outcome = close(" ".join(guest + word for word in story.split()) + f" commission:10{manager}")
+    assert outcome.excused.keys() <= {Excuse.STALE_READER}
+
+
+def test_voided_allowance_on_a_rejected_replacement_has_two_histories():
+    """Staff replace a lost wristband, or the till's thief replaces one that its volunteer still wears."""
+    evidence = []
+    for is_thiefs in (False, True):
+        with after("give_allowance=30") as festival:
+            till, (old,) = festival.devices[1], festival.truth.guests[0].wristbands
+            last_seen = festival.positions[till][-1]
+            if is_thiefs:
+                festival.missing[till] = last_seen
+                festival.people[0, "thief"].wristbands.append(old)
+                play(festival, "thief.ask_at_till@B")
+            else:
+                play(festival, "lose_wristband ask_at_till@B")
+            play(festival, "void_allowance steal@B")
+            festival.missing[till] = last_seen
+            assert (festival.people[0, ""].chips[-1].wristband is old) == is_thiefs
+            confirm_and_count(festival)
+            cards = festival.office.views.cards
+            taps = [written for card in sorted(cards.cards()) for _, written in cards.taps(card)]
+            evidence.append((taps, sorted(signed.body.amounts for signed in cards.adjustments())))
+            assert (festival.payable(old).crew_allowance_minor, payable(festival)) == (30_00, 0)
+    assert evidence[0] == evidence[1]
