@@ -43,7 +43,9 @@ EPISODES = {
     ),
     "approval_reserves_the_balance": "top_up=300 copy pay_out@B!x thief.pay_out",
     "declined_check_reserves_nothing": "top_up=500 toggle_uplink pay_out",
-    "large_reissue_needs_the_ledger": "top_up=500 copy partition@B thief.pay_out lose_wristband ask_at_till@B bars:0",
+    "large_reissue_needs_the_ledger": (
+        "top_up=500 copy partition@B thief.pay_out lose_wristband ask_at_till@B#11 bars:0"
+    ),
     "cancelled_split_order_is_no_double_spend": "top_up=30 copy partition@C thief.pay_out split_order@C!c",
     "sale_voided_for_the_replacement_is_no_double_spend": (
         "top_up=30 copy partition@C thief.buy buy@C lose_wristband ask_at_till connect_all void_sale@C"
@@ -114,6 +116,13 @@ EPISODES = {
     ),
     "lost_purchase_of_the_whole_balance_is_no_payout": "partition top_up=50 buy=50 lose check_balance@C",
     "spare_shows_a_lost_sale": "top_up=50 partition@B buy@B=30 lose@B check_balance@C",
+    "replacement_that_only_a_revoked_till_has_read": (
+        "top_up@C=300 partition@B lose_wristband ask_at_till@B lose@B top_up@C=30 partition@C lose@C revoke "
+        "tills:3 bars:0"
+    ),
+    "lost_allowance_is_paid_out_before_it_is_deducted": (
+        "place_register@B#3 top_up give_allowance@B=5!acx lose@B buy=30 write_off pay_out"
+    ),
     # Replacements and corrections
     "late_top_up_follows_the_guest": "top_up partition@B top_up@B=50 lose_wristband ask_at_till",
     "credit_follows_a_lost_tills_replacement": (
@@ -132,6 +141,8 @@ EPISODES = {
     "traders_interrupted_credit_lowers_no_sales": "top_up=50 buy refund=50!dc commission:10",
     "wrong_debit_is_credited_back": "top_up=100 debit_wrong_guest=30#1 notice_mistakes partition@C buy@C check_balance",
     "kept_top_up_is_credited": "top_up top_up=20#4!bc top_up@B=20",
+    "kept_top_up_is_completed": "top_up top_up=20#4!bc make_good@B",
+    "offline_payout_needs_the_managers_pin": "top_up=50 partition pay_out#11 pay_out",
     "every_way_to_pay": (
         "top_up@B=50 top_up=30#1 void_top_up buy@C void_sale@C refund split_order@C split_order!cr split_order#1!c "
         "next_night mistype_top_up give_to_guest pay_by_hand give_to_trader pay_trader never_claim"
@@ -219,6 +230,9 @@ COVERING = (
     "refund_is_spent_after_a_balance_sync",
     "every_way_to_pay",
     "kept_top_up_is_credited",
+    "kept_top_up_is_completed",
+    "offline_payout_needs_the_managers_pin",
+    "own_late_purchase_is_charged",
     "cups_cost_no_trader_anything",
     "copies_share_one_ceiling",
     "till_reimburses_a_clone",

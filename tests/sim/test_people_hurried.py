@@ -5,8 +5,10 @@
 
 import pytest
 
+from mesh.office.closing.before_theft import TheftTimes
 from mesh.office.closing.plan import plan_closing
 from tests.simulators.people.money import closing, devices
+from tests.simulators.people.money.excuses import Excuse
 from tests.simulators.people.money.festival import Assertion
 from tests.simulators.people.money.scenes import after
 from tests.simulators.people.money.search import draw_history, parse_history, run_history
@@ -14,10 +16,6 @@ from tests.simulators.people.money.table import COLLUSION
 from tests.support.tiers import seed_sweep
 
 SEEDS = range(1, 1001)
-KNOWN_FAILURES = {
-    683: {Assertion.SALES_TRUE},  # Records net a lost sale with a top-up.
-}
-"""See "Known failures" in docs/design/simulator.md."""
 TICKET = "order_credit=30 import_list"
 OWN_TILL = "place_register#3"
 CLONED = "top_up=50 copy partition@C thief.buy@C=20 buy"
@@ -56,13 +54,20 @@ STORIES = {
     "volunteers_rejected_payout_is_paid_again": "top_up give_allowance pay_out@B check_balance steal@B#2",
     "lost_sale_takes_nothing_from_an_allowance": "give_allowance partition buy lose",
     "cancelled_sale_is_no_part_of_a_gap": "top_up=30 buy@C!ac partition top_up=5 lose check_balance@B",
-    "torn_top_up_that_looks_repeated_is_named": "top_up top_up=30!bc top_up@B=30",
+    "torn_top_up_stands_beside_an_equal_one": "top_up top_up=30!bc top_up@B=30",
     "kept_top_up_is_paid_beside_an_equal_one": (
         "enter_float top_up top_up=20#4!bc count_drawer next_night enter_float@B top_up@B=20 count_drawer@B"
     ),
     "kept_top_up_outlives_its_till": "top_up top_up@B=20#4!bc lose@B",
     "torn_return_costs_the_trader_nothing": "top_up return_cups!dcr",
     "torn_return_above_the_cap_is_rejected": "top_up invent_torn_return@C=1500",
+    "purchase_beside_a_credited_top_up_is_charged": (
+        "top_up=100 partition partition@B top_up@B=50 lose@B revoke credit_top_ups buy=2 lose buy=2 bars:0"
+    ),
+    "lost_allowance_costs_at_most_its_amount": "place_register#3 top_up partition give_allowance=20 lose buy@C=5",
+    "void_on_a_rejected_replacement_costs_no_guest": (
+        "give_allowance=30 lose_wristband ask_at_till@B void_allowance steal@B#2"
+    ),
     # Held balances
     "correction_is_cancelled_when_its_tap_arrives": (
         "top_up=50 partition@B lose_wristband ask_at_till@B lose@B buy write_off decide_truthfully find"
@@ -90,7 +95,7 @@ STORIES = {
     ),
     "cash_above_the_cap_is_charged": "top_up=50 partition@B lose_wristband ask_at_till thief.pay_out@B",
     "one_of_two_replacements_is_paid": "top_up=50 partition lose_wristband ask_at_till buy replace_again@B",
-    "lost_replacement_is_a_named_loss": (
+    "lost_replacement_is_paid_once_for_one_guest": (
         f"{OWN_TILL} top_up=50 partition lose_wristband ask_at_till lose buy claim_every_number"
     ),
     "lost_replacement_hides_a_debt_from_the_old_wristband": (
@@ -99,6 +104,12 @@ STORIES = {
     ),
     "torn_replacement_is_not_taken_for_purchases": f"{ISSUED_AFRESH} buy@B=2 lose@B buy@C=2 commission:10",
     "torn_replacement_is_no_part_of_a_longer_gap": f"{ISSUED_AFRESH} buy@B=2 buy@B=2 lose@B buy@C=2 commission:10",
+    "lost_replacement_costs_at_most_the_cap": (
+        f"{OWN_TILL} top_up=300 partition lose_wristband ask_at_till lose buy claim_every_number"
+    ),
+    "expiry_before_a_late_replacement_charges_nothing": (
+        "top_up=300 partition lose_wristband ask_at_till spree@C end_event expire tills:1 bars:2"
+    ),
     # Clones
     "clone_is_reimbursed": CLONED,
     "unsynced_top_ups_hide_a_second_copy": (
@@ -160,7 +171,7 @@ def test_a_guest_and_an_accomplice_gain_at_most_the_cap(index, manager):
 @pytest.mark.parametrize("seed", seed_sweep(SEEDS, quick=2, in_ci=8))
 def test_many_seeds(seed):
     outcome = run_history(draw_history(seed, is_hurried=True))
-    assert set(outcome.broken) == KNOWN_FAILURES.get(seed, set()), f"\n{outcome}"
+    assert not outcome.violations, f"\n{outcome}"
 
 
 def test_a_voided_sale_after_a_cutoff_proves_no_lost_one():
@@ -170,6 +181,26 @@ def test_a_voided_sale_after_a_cutoff_proves_no_lost_one():
         closing.gather(event)
         [row] = (row for row in plan_closing(event.office).outcomes if row.detail.startswith("Till A"))
         assert (row.chosen, set(row.suspects)) == ("reject", {till.certificate.serial})
+
+
+def test_top_up_that_was_read_before_the_theft_has_no_excuse(monkeypatch):
+    history = parse_history("Bob.top_up partition@B Bob.top_up@B=50 lose@B Bob.buy top_up buy@C steal@C hurried")
+    outcome = run_history(history)
+    assert not outcome.violations and Excuse.UNPROVEN_TAP not in outcome.excused, f"\n{outcome}"
+    monkeypatch.setattr(TheftTimes, "find_cleared", lambda *_: set())
+    assert Assertion.GUEST_WHOLE in run_history(history).broken
+
+
+def test_lost_replacement_above_the_cap_has_no_excuse(monkeypatch):
+    monkeypatch.setattr("mesh.office.payouts.doubted_claims.possible_replacements", lambda views: [])
+    outcome = run_history(parse_history(f"{STORIES['lost_replacement_costs_at_most_the_cap']} hurried"))
+    assert Assertion.FRAUD_UNREWARDED in outcome.broken
+
+
+def test_refund_that_counts_twice_must_be_named(monkeypatch):
+    monkeypatch.setattr("mesh.office.closing.open_items._possibly_voided_refunds", lambda *_: [])
+    outcome = run_history(parse_history(f"{STORIES['refund_beside_a_lost_tills_torn_void_is_named']} hurried"))
+    assert outcome.broken == {Assertion.VERDICT_TRUE}
 
 
 def test_hurried_history_can_be_pasted_into_a_story():

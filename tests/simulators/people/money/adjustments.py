@@ -14,7 +14,7 @@ from mesh.office.adjustments.purpose import NO_TAP
 from mesh.office.traders.book import Trader, TraderBook
 from mesh.office.traders.drafts import draft_assignment, draft_payment, name_trader
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.trader import Commission
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, key_id, record_hash
@@ -22,7 +22,7 @@ from mesh.payments.views.adjusting.unposted import Doubt, Verdict
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.wristbands.adjustments import adjustment_id
+from mesh.payments.views.wristbands.adjustments import adjustment_id, second_subject
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
 from tests.simulators.people.money.cases import Case
@@ -171,6 +171,17 @@ def repay_till(festival: Festival, guest: Guest, deal: Deal, cents: int, wristba
         guest.borne_for_tills += cents
 
 
+def correct_torn_top_ups(festival: Festival, guest: Guest) -> None:
+    """Relieve a lost till of another till's unfinished top-up, whose write was posted with its own."""
+    enrolled = festival.venue.enrolled
+    for body, *_ in list(festival.office.views.cards.adjustments(Reason.MISSING_TAPS)):
+        writes = writes_of(body, guest.deals)
+        own = [deal for deal in writes if enrolled[deal.place].certificate.serial == body.serial]
+        for deal in (deal for deal in writes if own and deal not in own and deal in festival.counters.credited):
+            if deal.flow is Flow.MONEY and 0 < deal.amount <= body.top_ups_minor and deal.moment is None:
+                repay_till(festival, guest, own[0], deal.amount, guest.wristbands)
+
+
 def move_remainder(festival: Festival, guest: Guest, reissue: Deal) -> None:
     """Give a lost till's replacement what is left on the wristband that it replaced."""
     for band in (band for band in guest.wristbands if band.replaced_by is reissue.wristband):
@@ -253,6 +264,7 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
         for deal in doubted:
             deal.is_guessed = True
         return
+    _vouch_for_moves(festival, doubted)
     real = [one for one in doubted if one.states and not one.is_cancelled and not festival.unprovable([one])]
     if real and all(not one.by_owner and festival.venue.knowledge.knows(office, one.moment) for one in doubted):
         festival.adjust(f"adjust missing-taps {band.name} reject", partial(plan, verdict=Verdict.REJECT))
@@ -282,6 +294,14 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
                 deal.is_guessed |= deal.is_cancelled
     if signed and count_as is CountAs.TICKET:
         _check_ticket(festival, guest, band, real, signed)
+
+
+def _vouch_for_moves(festival: Festival, doubted: list[Deal]) -> None:
+    """The manager accepts a real replacement that only a revoked device has read, and so must also correct it."""
+    knowledge, office = festival.venue.knowledge, festival.venue.office.name
+    for deal in doubted:
+        if deal.flow is Flow.MOVE and any(knowledge.knows(office, moment) for moment in deal.seen):
+            deal.seen.append(knowledge.add(office))
 
 
 def _count_mixed_taps(festival: Festival, real: list[Deal], draft: Callable[..., AdjustmentPlan]) -> CountAs:
@@ -338,6 +358,8 @@ def _check_ticket(festival: Festival, guest: Guest, band: Wristband, real: list[
 def writes_of(adjustment: ManagerAdjustment, taps: list[Deal]) -> list[Deal]:
     """Return the writes of the gap that an adjustment fills."""
     written = {record_hash(one.states[-1].data[:RECORD_BYTES])[:HASH_PREFIX_BYTES]: one for one in taps if one.states}
+    if adjustment.top_ups_minor > 0 and adjustment.gap and adjustment.gap.first_seq == adjustment.gap.last_seq:
+        written |= {second_subject(record): one for record, one in written.items()}  # A cancelled top-up's repeat.
     deal, writes = written.get(adjustment.subject), []
     while deal is not None and adjustment.gap is not None and deal.states[-1].writes >= adjustment.gap.first_seq:
         writes.append(deal)

@@ -287,8 +287,8 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest) -> None:
     # The cap does not apply to a thief's taps at a device that is lost or revoked.
     thefts = (one for one in guest.deals if not one.by_owner)
     uncapped = -total(one for one in thefts if not festival.truth.is_trusted(one, festival.venue.office.name))
-    excused = tolerance.for_guest(guest) + tolerance.for_presumptions(guest) + Excuse.UNTRUSTED_THEFT.up_to(uncapped)
-    excused += Excuse.SPENT_FORGERY.up_to(guest.spent_of_forgeries())
+    excused = tolerance.for_gains(guest) + Excuse.UNTRUSTED_THEFT.up_to(uncapped)
+    excused += Excuse.FORGERY.up_to(guest.spent_of_forgeries())
     # Others must not decline a copy on the word of a revoked device alone.
     doubted = (one for one in guest.of(Flow.GOODS) if one.place in festival.truth.cutoffs)
     on_copies = sum(one.risk for one in doubted if one.wristband and one.wristband.is_copied)
@@ -308,7 +308,7 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest) -> None:
 
 def _check_paid_once(festival: Festival, tolerance: Tolerance, guest: Guest, forgiven: int) -> None:
     """Tills load no more than was paid for, and the bank pays no more than is due. `forgiven` was written off."""
-    doubt = tolerance.for_guest(guest) + tolerance.for_presumptions(guest)
+    doubt = tolerance.for_gains(guest)
     loads, paid = guest.of(Flow.TICKET), sum(one.cents for one in guest.of(Flow.SHOP) if one.cents > 0)
     used = sum(one.amount for one in loads) + guest.refunded_as_safe
     blind = Excuse.UNFORESEEABLE.up_to(guest.unforeseeable(loads, among=loads) + shop.refunded_blindly(festival, guest))
@@ -316,7 +316,7 @@ def _check_paid_once(festival: Festival, tolerance: Tolerance, guest: Guest, for
     festival.require_at_most(used - paid, doubt + blind, Assertion.PAID_ONCE, guest.name, message)
     if transfers := guest.of(Flow.BANK):
         due, debt = max((_due(guest, one, forgiven) for one in transfers), key=sum)
-        received, excused = -total(transfers), doubt + Excuse.FORGIVEN_DEBT.up_to(debt)
+        received, excused = -total(transfers), doubt + Excuse.UNFORESEEABLE.up_to(debt)
         message = f"the bank paid {euros(received)} to {guest.name}, although the office knew of only {euros(due)}"
         festival.require_at_most(received - due, excused, Assertion.PAID_ONCE, guest.name, message)
 
@@ -346,7 +346,7 @@ def _check_trader(festival: Festival, tolerance: Tolerance, statement: Contents)
     deals = truth.deals_of(trader)
     due, stated = _due_to_trader(festival, trader, deals), amount_due(statement.amounts)
     doubt = tolerance.for_trader(trader) + tolerance.for_commission(trader)
-    doubt += Excuse.UNKNOWN_DEPOSIT.up_to(min(tolerance.unsold_cups(), sum(deal.deposit for deal in left_out)))
+    doubt += Excuse.UNKNOWN_OPERATION.up_to(min(tolerance.unsold_cups(), sum(deal.deposit for deal in left_out)))
     if festival.venue.layout.commission:  # It is rounded each night.
         doubt += Excuse.ROUNDING.either_way(len({deal.night for deal in deals}))
     message = f"{trader} is due {euros(due)}, and its statement has {euros(stated)}"

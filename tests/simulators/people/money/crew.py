@@ -118,7 +118,7 @@ def _check_payments(festival: Festival, tolerance: Tolerance, guest: Guest) -> N
     message = f"{guest.name} has turned {euros(gained)} of an allowance into money"
     # A lost or stolen till's payout of own money is paid again.
     repaid = Margin.of_amounts(tolerance.unproven(deal for deal in payments if deal.cents < 0))
-    doubt = Excuse.UNFORESEEABLE.up_to(excused) + repaid
+    doubt = Excuse.UNFORESEEABLE.up_to(excused) + repaid + tolerance.for_lost_allowances(guest)
     festival.require_at_most(gained, doubt, Assertion.ALLOWANCE_KEPT, guest.name, message)
 
 
@@ -135,12 +135,19 @@ def _most_unspent(guest: Guest, bands: list[Wristband]) -> int:
     return max(accumulate((deal.cents - deal.deposit for deal in reversed(_own_goods(guest, bands))), initial=0))
 
 
+def _voided_on_untrusted_replacements(tolerance: Tolerance, guest: Guest, bands: list[Wristband]) -> int:
+    """If a thief made the replacement, the guest still has the old wristband, and the void was not meant for them."""
+    doubted = {deal.wristband for deal in tolerance.unproven(guest.of(Flow.MOVE)) if deal.wristband in bands}
+    return -total(deal for deal in guest.allowances if deal.cents < 0 and deal.wristband in doubted)
+
+
 def _check_spent_first(festival: Festival, tolerance: Tolerance, guest: Guest, bands: list[Wristband]) -> None:
     deals, most = _own_goods(guest, bands), _most_unspent(guest, bands)
     excused = Excuse.PAID_WITH_CUPS.up_to(_returned(guest))  # Returned cups pay for the goods of their own order.
     # A purchase that died with its device takes nothing from the allowance.
     excused += Margin.of_amounts(tolerance.unproven(deal for deal in deals if deal.cents < 0))
     excused += tolerance.for_presumptions(guest)  # A reimbursement restores the allowance.
+    excused += Excuse.UNPROVEN_TAP.up_to(_voided_on_untrusted_replacements(tolerance, guest, bands))
     left = sum(festival.payable(band).crew_allowance_minor for band in bands)
     message = f"{guest.name} has at most {euros(most)} of an allowance left, and the office keeps {euros(left)}"
     festival.require_at_most(left - most, excused, Assertion.ALLOWANCE_KEPT, guest.name, message)

@@ -22,16 +22,12 @@ class Excuse(Enum):
 
     # What the logs cannot show
     UNPROVEN_TAP = auto()
-    HIDDEN_VOID = auto()
-    CANCELLED_SALE = auto()
-    FORGED_SALE = auto()
-    CASHLESS_CREDIT = auto()
-    LOST_REPLACEMENT = auto()
+    UNKNOWN_OPERATION = auto()
+    CANCELLED_TAP = auto()
+    FORGERY = auto()
     STALE_READER = auto()
     # Between sellers
     UNKNOWN_SELLER = auto()
-    UNKNOWN_DEPOSIT = auto()
-    HIDDEN_IN_CREDIT = auto()
     GUESSED_REFUND = auto()
     COMMISSION_IN_DOUBT = auto()
     ROUNDING = auto()
@@ -41,10 +37,7 @@ class Excuse(Enum):
     # What the venue loses
     UNFORESEEABLE = auto()
     UNTRUSTED_THEFT = auto()
-    SPENT_FORGERY = auto()
     BENEFIT_OF_THE_DOUBT = auto()
-    USE_AFTER_REPLACEMENT = auto()
-    FORGIVEN_DEBT = auto()
     PAID_WITH_CUPS = auto()
 
     def __str__(self) -> str:
@@ -61,16 +54,7 @@ class Excuse(Enum):
 
 
 THROUGH_LOST_DEVICES: Final = frozenset(
-    {
-        Excuse.UNPROVEN_TAP,
-        Excuse.HIDDEN_VOID,
-        Excuse.CASHLESS_CREDIT,
-        Excuse.LOST_REPLACEMENT,
-        Excuse.UNKNOWN_SELLER,
-        Excuse.UNKNOWN_DEPOSIT,
-        Excuse.HIDDEN_IN_CREDIT,
-        Excuse.COMMISSION_IN_DOUBT,
-    }
+    {Excuse.UNPROVEN_TAP, Excuse.UNKNOWN_OPERATION, Excuse.UNKNOWN_SELLER, Excuse.COMMISSION_IN_DOUBT}
 )
 """These excuse an amount, but no silence about it (:mod:`tests.simulators.people.money.verdict`)."""
 
@@ -83,6 +67,8 @@ class Margin:
     """By how much a comparison may be off, and why."""
 
     parts: tuple[tuple[Excuse, Bounds], ...] = ()
+    unnamed: int = 0
+    """How much of the upper bound Summary would have to name, but does not. A negative amount is of the lower one."""
 
     @classmethod
     def of_amounts(cls, doubted: Doubted) -> Margin:
@@ -102,11 +88,20 @@ class Margin:
     def without_lost_devices(self) -> Bounds:
         return sum((bounds for excuse, bounds in self.parts if excuse not in THROUGH_LOST_DEVICES), Bounds())
 
+    def if_named(self, cents: int) -> Margin:
+        """Return this margin for a loss of which Summary must tell, and names so much."""
+        return Margin(self.parts, max(0, self.bounds.high - cents))
+
+    @property
+    def named(self) -> Bounds:
+        return self.bounds + Bounds(max(0, -self.unnamed), min(0, -self.unnamed))
+
     def __add__(self, other: Margin) -> Margin:
-        return Margin(self.parts + other.parts)
+        return Margin(self.parts + other.parts, self.unnamed + other.unnamed)
 
     def __neg__(self) -> Margin:
-        return Margin(tuple((excuse, Bounds(-bounds.high, -bounds.low)) for excuse, bounds in self.parts))
+        parts = tuple((excuse, Bounds(-bounds.high, -bounds.low)) for excuse, bounds in self.parts)
+        return Margin(parts, -self.unnamed)
 
     def __str__(self) -> str:
         return str(self.bounds)

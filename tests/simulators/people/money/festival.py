@@ -167,6 +167,7 @@ class Festival:
         self.require(holds, assertion, f"{message}; {excused}")
         if holds:
             self.excused.add(assertion, party, difference, excused)
+            self.require(difference in excused.named, Assertion.VERDICT_TRUE, f"Summary does not name that {message}")
 
     def require_at_most(self, excess: int, excused: Margin, assertion: Assertion, party: str, message: str) -> None:
         """Like :meth:`require_within`, without a lower bound."""
@@ -174,6 +175,7 @@ class Festival:
         self.require(holds, assertion, f"{message}; {euros(excused.bounds.high)} is excused")
         if holds:
             self.excused.add(assertion, party, max(0, excess), excused)
+            self.require(excess <= excused.named.high, Assertion.VERDICT_TRUE, f"Summary does not name that {message}")
 
     # -- Who and where -------------------------------------------------------------------------------------------------
 

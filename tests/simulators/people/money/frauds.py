@@ -1,8 +1,8 @@
 """Guests and traders who try to profit from the closing's defaults.
 
 A dishonest guest has an accomplice use a wristband, or its copy. Most other frauds need no action of their own,
- because the logs cannot tell them from bad luck: any thief may be the guest,
-and any lost or stolen register may be with its trader. `Assertion.FRAUD_UNREWARDED` assumes so in every history.
+because the logs cannot tell them from bad luck: any thief may be the guest, and any lost or stolen register may be
+with its trader. `Assertion.FRAUD_UNREWARDED` assumes so in every history.
 """
 
 from dataclasses import replace
@@ -97,8 +97,7 @@ def _excused_gains(tolerance: Tolerance, guest: Guest) -> Margin:
     # A person has said that these were a finder's, so that no default decided.
     disputed = (deal for deal in guest.deals if deal.is_disputed and deal.wristband and deal.wristband.is_replaced)
     return (
-        tolerance.for_guest(guest)
-        + tolerance.for_presumptions(guest)
-        + Excuse.USE_AFTER_REPLACEMENT.up_to(-total(deal for deal in disputed if deal.wristband.is_disputed))
-        + Excuse.FORGIVEN_DEBT.up_to(guest.overdrawn_by_friends(guest.deals))
+        tolerance.for_gains(guest)
+        + Excuse.BENEFIT_OF_THE_DOUBT.up_to(-total(deal for deal in disputed if deal.wristband.is_disputed))
+        + Excuse.UNFORESEEABLE.up_to(guest.overdrawn_by_friends(guest.deals))
     )

@@ -3,6 +3,7 @@
 from gateway.settlement.journal.entries import EventJournal
 from mesh.office.closing.open_items import Risk, guest_items
 from mesh.payments.views.wristbands.adjustments import expired_minor
+from mesh.payments.views.wristbands.untrusted_reissues import accepted_reissues
 from tests.simulators.people.money.adjustments import move_between
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import named_risk
@@ -10,11 +11,15 @@ from tests.simulators.people.truth import Flow, Guest, euros
 
 
 def move_left_behind(festival: Festival) -> None:
-    """Make the corrections that the open items ask for, as far as the old wristbands can pay them."""
+    """Move what is left behind a replacement that the manager has accepted. The open items must ask for that."""
     named = {item.wristband: item.risk_minor for item in guest_items(festival.office) if item.risk is Risk.LEFT_BEHIND}
     for _, band in festival.wristbands():
-        if band.replaced_by is not None and (cents := named.get(festival.number(band), 0)):
-            move_between(festival, min(cents, festival.payable(band).amount_minor), band, band.replaced_by)
+        account = festival.office.views.cards.account(festival.counters.cards[band])
+        if band.replaced_by is not None and accepted_reissues(account):
+            cents, asked = festival.payable(band).amount_minor, named.get(festival.number(band), 0)
+            message = f"{euros(cents)} is left on {band.name}, and the open items name {euros(asked)}"
+            festival.require(cents <= asked, Assertion.VERDICT_TRUE, message)
+            move_between(festival, cents, band, band.replaced_by)
 
 
 def expired_under_old_numbers(festival: Festival, guest: Guest) -> int:

@@ -30,7 +30,7 @@ def check_sales(festival: Festival, tolerance: Tolerance, journal: EventJournal)
         return sum(minor for name, minor in journal.balances().items() if parent_of(name) in accounts)
 
     takings = ledger.reports.takings().total()
-    expect("the sales", takings.turnover_minor, _price(sales) - tolerance.named_as_payouts(truth.deals()))
+    expect("the sales", takings.turnover_minor, _price(sales) - tolerance.taken_for_payouts())
     # A lost till's credit counts as a top-up, whoever its trader is.
     as_top_ups = {deal: excuse for deal, excuse in tolerance.for_drawers().items() if deal in credited}
     expect(

@@ -50,7 +50,7 @@ from tests.simulators.people.money.table import (
     RARE_PERIOD,
     WORDS,
 )
-from tests.simulators.people.money.tolerance import NamedTolerance, Tolerance
+from tests.simulators.people.money.tolerance import HurriedTolerance, Tolerance
 from tests.simulators.people.runner import Outcome, noting_story, open_devices
 from tests.simulators.people.venue import TILL_CAP, Layout, Venue
 
@@ -186,7 +186,7 @@ def play(festival: Festival, history: History) -> Outcome:
         settle_refunds(festival)
         statements = closing.trader_statements(festival)
         books = read_journal(festival.office, festival.claims)
-        tolerance = NamedTolerance(festival, books) if history.is_hurried else Tolerance(festival, books)
+        tolerance = HurriedTolerance(festival, books) if history.is_hurried else Tolerance(festival, books)
         lacking = checks.check_books(festival, tolerance, statements)
         verdict.check_verdict(festival, tolerance, books, lacking)
         crew.check_allowances(festival, tolerance)

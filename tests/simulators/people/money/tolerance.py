@@ -8,11 +8,12 @@ from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.text import journal_caveats
 from mesh.office.closing.open_items import Risk
 from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from tests.simulators.people.money.excuses import Doubted, Excuse, Margin
-from tests.simulators.people.money.festival import Festival
-from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, Wristband, total
+from tests.simulators.people.money.festival import Assertion, Festival
+from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, Wristband, euros, total
 from tests.simulators.people.venue import CUP_DEPOSIT
 
 
@@ -42,7 +43,7 @@ class Tolerance:
         refunds = self._refunds_in_doubt()
         return {
             **dict.fromkeys(self._festival.unprovable(deals), Excuse.UNPROVEN_TAP),
-            **{deal: Excuse.HIDDEN_VOID for deal in deals if deal in refunds},
+            **{deal: Excuse.UNKNOWN_OPERATION for deal in deals if deal in refunds},
         }
 
     def _refunds_in_doubt(self) -> set[Deal]:
@@ -59,24 +60,31 @@ class Tolerance:
         has_cups = self._festival.office.views.catalogue.current() is not None
         return has_lost_till or lost != [void] or (has_cups and void.amount % CUP_DEPOSIT == 0)
 
-    def named_as_payouts(self, deals: Iterable[Deal]) -> int:
-        """Return the lost sales that the closing posted as cash payouts, as far as Summary names that guess.
+    def taken_for_payouts(self) -> int:
+        """Return the lost sales that the closing posted as cash payouts, less the payouts that it posted as sales.
 
-        A wristband shows only that a till emptied its account. Payouts that were posted as sales count negatively.
+        A record shows only that a till emptied the wristband. Summary must name each such guess.
         """
         festival = self._festival
         adjustments = [signed.body for signed in festival.venue.office.cards.adjustments(Reason.MISSING_TAPS)]
-        debits = self.without_receipt(deal for deal in deals if deal.cents < 0)
+        debits = self.without_receipt(deal for deal in self._truth.deals() if deal.cents < 0)
+        tills = {device.name for device in festival.missing if device.is_till}
+        at_tills = (deal for deal in debits if deal.place in tills)
+        emptied = {deal.wristband for deal in at_tills if deal.flow is Flow.MONEY or _empties_chip(deal)}
         cents = 0
-        for _, band in festival.wristbands():
-            paid_out = -total(deal for deal in debits if deal.wristband is band and deal.flow is Flow.MONEY)
-            sold = -total(deal for deal in debits if deal.wristband is band and deal.flow is Flow.GOODS)
+        for band in (band for _, band in festival.wristbands() if band in emptied):
+            own = [deal for deal in debits if deal.wristband is band]
+            paid_out = -total(deal for deal in own if deal.flow is Flow.MONEY)
+            sold = -total(deal for deal in own if deal.flow is Flow.GOODS)
             posted = [body for body in adjustments if body.card == festival.counters.cards[band]]
             extra_payouts = sum(max(0, -body.top_ups_minor) for body in posted) - paid_out
             extra_sales = sum(max(0, body.sales_minor) for body in posted) - sold
-            named = named_risk(festival, self._journal, band, Risk.GUESSED)
-            cents += max(0, min(extra_payouts, sold, named))
-            cents -= max(0, min(extra_sales, -extra_payouts, named))
+            swapped = max(0, min(extra_payouts, sold)) - max(0, min(extra_sales, -extra_payouts))
+            if not self.unproven(own):
+                named = named_risk(festival, self._journal, band, Risk.GUESSED)
+                message = f"{euros(abs(swapped))} on {band.name} is a wrong guess, and Summary names {euros(named)}"
+                festival.require(abs(swapped) <= named, Assertion.VERDICT_TRUE, message)
+            cents += swapped
         return cents
 
     def without_receipt(self, deals: Iterable[Deal]) -> list[Deal]:
@@ -96,13 +104,24 @@ class Tolerance:
         return max(0, sum(max(0, deal.amount) if deal.flow is Flow.FORGERY else deal.deposit for deal in known))
 
     def for_guest(self, guest: Guest) -> Margin:
-        forgiven = -sum(deal.amount for deal in self.cancelled_in_doubt(guest.deals))
-        return Margin.of_amounts(self.unproven(guest.deals)) + Excuse.CANCELLED_SALE.up_to(forgiven)
+        granted = sum(abs(deal.amount) for deal in self.cancelled_in_doubt(guest.deals))
+        return Margin.of_amounts(self.unproven(guest.deals)) + Excuse.CANCELLED_TAP.up_to(granted)
+
+    def for_gains(self, guest: Guest) -> Margin:
+        """Return how much more than is due a guest may really get, whatever the books make of it."""
+        return self.for_guest(guest) + self.for_presumptions(guest)
+
+    def for_lost_allowances(self, guest: Guest) -> Margin:
+        """A lost till's allowance looks like a top-up, and can be paid out until the manager has deducted it."""
+        lost = total(self.without_receipt(deal for deal in guest.allowances if deal.cents > 0))
+        payments = (deal for deal in guest.of(Flow.MONEY, Flow.BANK, Flow.BY_HAND) if deal.cents < 0)
+        early = (deal for deal in payments if self._festival.is_hurried or deal.begun <= self._festival.closing_began)
+        return Excuse.UNKNOWN_OPERATION.up_to(min(lost, -total(early)))
 
     def cancelled_in_doubt(self, deals: Iterable[Deal]) -> Doubted:
-        """Return the cancelled sales that a lost device may have repeated, or whose place its taps may have taken.
+        """Return the cancelled taps that a lost device may have repeated, or whose place its taps may have taken.
 
-        The venue may pay the trader for them, but never charge the guest.
+        The venue may pay the trader for such a sale, or the guest for such a top-up, but never charge the guest.
         """
         places = {device.name for device in self._festival.missing}
 
@@ -110,8 +129,10 @@ class Tolerance:
             taps = (tap for tap in self._truth.deals() if tap.wristband is sale.wristband and tap.states)
             return sale.place in places or len(self.without_receipt(tap for tap in taps if tap.begun > sale.begun)) > 1
 
-        cancelled = (deal for deal in deals if deal.is_cancelled and deal.amount < 0)
-        return dict.fromkeys(filter(is_in_doubt, cancelled), Excuse.CANCELLED_SALE)
+        cancelled = [deal for deal in deals if deal.is_cancelled]
+        sales = [deal for deal in cancelled if deal.amount < 0 and is_in_doubt(deal)]
+        top_ups = [deal for deal in cancelled if deal.amount > 0 and deal.states and deal.place in places]
+        return dict.fromkeys(sales + top_ups, Excuse.CANCELLED_TAP)
 
     def for_thefts(self, guest: Guest) -> Margin:
         """Return how much of what thieves took the guest may be left to bear."""
@@ -140,15 +161,14 @@ class Tolerance:
     def for_trader(self, trader: str) -> Margin:
         deals = self._truth.deals_of(trader)
         mixed_up = Excuse.UNKNOWN_SELLER.either_way(self._mixed_up(trader))
-        unitemised = Excuse.UNKNOWN_DEPOSIT.within(self._unitemised(deals))
+        unitemised = Excuse.UNKNOWN_OPERATION.within(self._unitemised(deals))
         return Margin.of_amounts({**self._cancelled_beside(deals), **self.unproven(deals)}) + mixed_up + unitemised
 
     def _cancelled_beside(self, deals: list[Deal]) -> Doubted:
         """Return the cancelled sales in doubt that are among these deals, or on a wristband with a lost one of them."""
         wristbands = {deal.wristband for deal in self.without_receipt(deals)}
-        return self.cancelled_in_doubt(
-            one for one in self._truth.deals() if one in deals or one.wristband in wristbands
-        )
+        sales = (one for one in self._truth.deals() if one.amount < 0)
+        return self.cancelled_in_doubt(one for one in sales if one in deals or one.wristband in wristbands)
 
     def for_commission(self, trader: str) -> Margin:
         """Without a receipt, a sale may also be taken for a cash payout, or a void for a top-up, and conversely."""
@@ -206,27 +226,23 @@ class Tolerance:
         return deal.is_guessed or not self._truth.knowledge.knows(self._office, deal.moment)
 
 
-class NamedTolerance(Tolerance):
-    """For the hurried manager: only amounts that Summary names, and what the lost devices that it names really did."""
+class HurriedTolerance(Tolerance):
+    """What the standard outcomes cannot get right, given what the lost devices really did."""
 
     def __init__(self, festival: Festival, journal: EventJournal) -> None:
         super().__init__(festival, journal)
-        named = {lost.device.serial for lost in journal.lost_devices}
-        self._places = {device.name for device in festival.missing if device.certificate.serial in named}
+        self._places = {device.name for device in festival.missing}
         real = (deal for deal in self._truth.deals() if deal.place in self._places and deal.flow is not Flow.FORGERY)
         self._lost = {deal for deal in real if not self._counts(deal)}
         self._unproven = {
             **dict.fromkeys(filter(self._could_be_forged, self._lost), Excuse.UNPROVEN_TAP),
             **super().unproven(self._lost),
-            **dict.fromkeys(self._refunds_in_doubt(), Excuse.HIDDEN_VOID),
+            **dict.fromkeys(self._refunds_in_doubt(), Excuse.UNKNOWN_OPERATION),
         }
         torn = (deal for deal in festival.counters.credited if deal.flow is Flow.GOODS and not deal.deposit)
         self._guessed = {deal for deal in torn if deal.trader}
         """Traders' torn refunds, which the organiser bears if they look like returned cups."""
         self._guessed_cents = journal.risks[Risk.GUESSED]
-        self._voided_cents = journal.risks[Risk.REFUNDS]
-        shortage = max(0, journal.balances().get(Account.DRAWERS, 0))
-        self._replaced_cents = journal.risks[Risk.REPLACEMENTS] + shortage
 
     def unproven(self, deals: Iterable[Deal]) -> Doubted:
         return {deal: self._unproven[deal] for deal in deals if deal in self._unproven}
@@ -234,25 +250,30 @@ class NamedTolerance(Tolerance):
     def without_receipt(self, deals: Iterable[Deal]) -> list[Deal]:
         return super().without_receipt(deal for deal in deals if deal in self._lost)
 
-    def for_guest(self, guest: Guest) -> Margin:
-        voided = min(self._refunded_beside_torn_voids(guest), self._voided_cents)
-        return (
-            super().for_guest(guest)
-            + Excuse.CASHLESS_CREDIT.within(self._taken_for_top_ups(guest.deals))
-            + Excuse.HIDDEN_VOID.up_to(voided)
-        )
+    def for_guest(self, guest: Guest, cap: int | None = None) -> Margin:
+        voided = Excuse.UNKNOWN_OPERATION.up_to(self._refunded_beside_torn_voids(guest))
+        named = voided.if_named(self._journal.risks[Risk.REFUNDS])
+        return super().for_guest(guest) + self._taken_for_top_ups(guest, cap) + named
+
+    def for_gains(self, guest: Guest) -> Margin:
+        return self.for_guest(guest, self._cap) + self.for_presumptions(guest)
 
     def for_replaced(self, guest: Guest) -> Margin:
         """Only a lost till's disk links its replacement, and so that wristband's debts, to the old one."""
-        moved = sum(deal.amount for deal in self.without_receipt(guest.of(Flow.MOVE)))
-        return Excuse.LOST_REPLACEMENT.up_to(min(moved, self._replaced_cents))
+        moved = sum(min(self._cap, deal.amount) for deal in self.without_receipt(guest.of(Flow.MOVE)))
+        shortage = max(0, self._journal.balances().get(Account.DRAWERS, 0))
+        return Excuse.UNKNOWN_OPERATION.up_to(moved).if_named(self._journal.risks[Risk.REPLACEMENTS] + shortage)
 
     def for_thefts(self, guest: Guest) -> Margin:
-        """Nobody has to complain of a theft that follows a report, or that the logs show. All share one cap."""
+        """Nobody has to complain of a theft that follows a report, or that the logs show. A chain has one cap."""
         shown = [self._shown_thefts(guest, band) for band in guest.wristbands if not band.is_written_off]
         due = min(self._cap, sum(shown)) if not self._festival.defers_clones else 0
         stolen = -total(deal for deal in guest.deals if not deal.by_owner)
-        return Excuse.UNREIMBURSED_THEFT.up_to(min(guest.unreimbursed(self._cap), stolen - due))
+        disputed = Counter[Wristband]()
+        for band in guest.wristbands:
+            disputed[band.newest] -= total(deal for deal in guest.thefts(band) if deal.is_disputed)
+        due = max(due, sum(min(self._cap, cents) for cents in disputed.values()))
+        return Excuse.UNREIMBURSED_THEFT.up_to(stolen - due)
 
     def _shown_thefts(self, guest: Guest, band: Wristband) -> int:
         """Return what thieves took after a report or a replacement, or on another branch than the guest's."""
@@ -271,7 +292,7 @@ class NamedTolerance(Tolerance):
             if (band := deal.wristband) is not None and deal.cents < 0 and self._is_in_doubt(deal, band):
                 chains[band.newest] -= deal.cents
         capped = Excuse.BENEFIT_OF_THE_DOUBT.up_to(sum(min(self._cap, cents) for cents in chains.values()))
-        return capped + Excuse.USE_AFTER_REPLACEMENT.up_to(-total(self._bought_with_replaced(guest)))
+        return capped + Excuse.BENEFIT_OF_THE_DOUBT.up_to(-total(self._bought_with_replaced(guest)))
 
     def _bought_with_replaced(self, guest: Guest) -> Iterator[Deal]:
         """The offline limits bound these, and not the cap, unless the manager's PIN stood in for the ledger."""
@@ -287,12 +308,16 @@ class NamedTolerance(Tolerance):
         return band.is_copied or deal.is_after_report or deal.is_after_replacement or is_misdated
 
     def forgeries(self, deals: Iterable[Deal]) -> Doubted:
-        return {deal: Excuse.FORGED_SALE for deal in deals if deal.flow is Flow.FORGERY and deal.place in self._places}
+        return {deal: Excuse.FORGERY for deal in deals if deal.flow is Flow.FORGERY and deal.place in self._places}
 
     def unexpired(self, guest: Guest) -> int:
         """A cloned wristband's money does not expire while nobody has decided about reimbursing it."""
         cards = [self._festival.counters.cards[band] for band in guest.wristbands]
-        if guest.claims or not unreimbursed_clones(HeldCases(self._festival.office), cards):
+        if (
+            guest.claims
+            or not self._festival.defers_clones
+            or not unreimbursed_clones(HeldCases(self._festival.office), cards)
+        ):
             return 0
         return sum(self._festival.payable(band).amount_minor for band in guest.wristbands)
 
@@ -301,7 +326,8 @@ class NamedTolerance(Tolerance):
         cashless = (deal for deal in self._truth.deals() if deal.amount > 0 and deal.flow is not Flow.MONEY)
         return {
             **super().for_drawers(),
-            **{deal: Excuse.CASHLESS_CREDIT for deal in cashless if deal in self._lost},
+            **{deal: Excuse.UNKNOWN_OPERATION for deal in cashless if deal in self._lost},
+            **dict.fromkeys(self._torn_before_lost_taps(self._truth.deals()), Excuse.UNKNOWN_OPERATION),
             **self._hidden_in_credits(self._truth.deals()),
         }
 
@@ -309,9 +335,6 @@ class NamedTolerance(Tolerance):
         deals = self._truth.deals_of(trader)
         guessed = min(self._guessed_cents, total(self._guessed.intersection(deals)))
         hidden = Margin.of_amounts(self._hidden_in_credits(deals))
-        # A sale that counts as a payout explains the empty drawer, so the trader is charged for a cashless credit.
-        cashless = min(self._taken_for_top_ups(deals).high, max(0, self.named_as_payouts(deals)))
-        hidden += Excuse.CASHLESS_CREDIT.up_to(cashless)
         goods = sum(deal.deposit - deal.cents for deal in self.returns_with_goods.intersection(deals))
         return super().for_trader(trader) + hidden + Excuse.GUESSED_REFUND.within(Bounds(-guessed, goods))
 
@@ -324,7 +347,7 @@ class NamedTolerance(Tolerance):
         """Only its disk says which wristband a lost till replaced, so later credits stay with the old number."""
         lost = (deal.wristband for deal in self.without_receipt(guest.of(Flow.MOVE)))
         if guest.claims and band.replaced_by in lost:
-            return Excuse.LOST_REPLACEMENT
+            return Excuse.UNKNOWN_OPERATION
         return super().excuse_for_expiry(guest, band)
 
     def _counts(self, deal: Deal) -> bool:
@@ -339,6 +362,8 @@ class NamedTolerance(Tolerance):
 
     def _could_be_forged(self, deal: Deal) -> bool:
         """Only a trusted signature rules that out, and a record has only that of its last writer."""
+        if self._was_read_before_any_theft(deal):
+            return False
         if deal.wristband is not None and not deal.wristband.is_signed:
             return bool(self._truth.cutoffs) or self._truth.is_manager_revoked  # Each of them has the MAC key.
         if not self._truth.cutoffs or deal.wristband is None:
@@ -348,6 +373,18 @@ class NamedTolerance(Tolerance):
         has_revoked_writer = any(tap.place in self._truth.cutoffs for tap in gap)
         return has_revoked_writer or is_hidden_credit
 
+    def _was_read_before_any_theft(self, deal: Deal) -> bool:
+        """Return True if every revoked device made a trusted tap after a trusted reader had read the deal's result."""
+        truth, festival = self._truth, self._festival
+        suspects = {tap.place for tap in truth.deals() if tap.wristband is deal.wristband and not self._counts(tap)}
+        if not suspects.isdisjoint(truth.cutoffs) or truth.is_manager_revoked or festival.has_stopped_clock:
+            return False
+        readings = [moment for moment in deal.seen if truth.knowledge.authors[moment] not in self._places]
+        taps = (
+            [tap for tap in truth.deals_at(place) if truth.is_trusted(tap, self._office)] for place in truth.cutoffs
+        )
+        return bool(readings) and all(any(tap.begun > min(readings) for tap in trusted) for trusted in taps)
+
     def _hidden_in_credits(self, deals: Iterable[Deal]) -> Doubted:
         """A lost till's void looks like a top-up. A record with only a MAC also nets credits and debits."""
         tills = {device.name for device in self._festival.missing if device.is_till}
@@ -356,12 +393,24 @@ class NamedTolerance(Tolerance):
         lost = self.without_receipt(deals)
         voids = [deal for deal in lost if deal.flow is Flow.GOODS and deal.cents > 0 and deal.wristband in credited]
         debits = [deal for deal in lost if deal.cents < 0 and deal.wristband in netted]
-        return dict.fromkeys(voids + debits, Excuse.HIDDEN_IN_CREDIT)
+        return dict.fromkeys(voids + debits, Excuse.UNKNOWN_OPERATION)
 
-    def _taken_for_top_ups(self, deals: Iterable[Deal]) -> Bounds:
-        """A lost replacement or ticket load looks like a top-up, so its money may be paid twice."""
-        lost = self.without_receipt(deals)
-        return _any_of([deal.amount for deal in lost if deal.flow in {Flow.MOVE, Flow.TICKET}])
+    def _taken_for_top_ups(self, guest: Guest, cap: int | None) -> Margin:
+        """A lost replacement, balance sync or ticket load looks like a top-up. `cap` bounds each replacement."""
+        amounts = [
+            min(deal.amount, cap) if cap is not None and _is_replacement(deal, guest) else deal.amount
+            for deal in self.without_receipt(guest.deals)
+            if deal.flow in {Flow.MOVE, Flow.TICKET}
+        ]
+        amounts += (deal.amount for deal in self._torn_before_lost_taps(guest.deals))
+        return Excuse.UNKNOWN_OPERATION.within(_any_of(amounts))
+
+    def _torn_before_lost_taps(self, deals: Iterable[Deal]) -> list[Deal]:
+        """Return the unfinished top-ups whose write a lost till may as well have made, for another payment."""
+        has_lost_till = any(device.is_till for device in self._festival.missing)
+        torn = (deal for deal in deals if deal.flow is Flow.MONEY and deal.moment is None and deal.amount > 0)
+        elsewhere = (deal for deal in torn if has_lost_till and deal.place not in self._places)
+        return [deal for deal in elsewhere if sum(tap.follows(deal) for tap in self._lost) > 1]
 
     def _is_missing(self, deal: Deal) -> bool:
         return deal in self._lost and super()._is_missing(deal)
@@ -370,6 +419,17 @@ class NamedTolerance(Tolerance):
 def named_risk(festival: Festival, journal: EventJournal, band: Wristband, risk: Risk) -> int:
     items = (item for item in journal.open_items if item.wristband == festival.number(band))
     return sum(item.risk_minor for item in items if item.risk is risk)
+
+
+def _is_replacement(deal: Deal, guest: Guest) -> bool:
+    is_first_write = not deal.states or not deal.states[0].writes
+    return (
+        deal.flow is Flow.MOVE and is_first_write and any(old.replaced_by is deal.wristband for old in guest.wristbands)
+    )
+
+
+def _empties_chip(deal: Deal) -> bool:
+    return bool(deal.states) and not decode_record(deal.states[-1].data[:RECORD_BYTES]).balance
 
 
 def _any_of(amounts: list[int]) -> Bounds:

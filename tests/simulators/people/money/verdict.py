@@ -43,6 +43,9 @@ def check_verdict(festival: Festival, tolerance: Tolerance, journal: EventJourna
     unknown = _read_unknown_amounts(caveats)
     not_lost = {name for _, name in unknown} - {device.certificate.name for device in festival.missing}
     festival.require(not not_lost, Assertion.VERDICT_TRUE, f"the verdict calls {sorted(not_lost)} lost")
+    named = {lost.device.serial for lost in journal.lost_devices}
+    omitted = sorted(device.name for device in festival.missing if device.certificate.serial not in named)
+    festival.require(not omitted, Assertion.VERDICT_TRUE, f"Summary does not call {omitted} lost")
     _check_silence(festival, tolerance, journal, lacking, unknown)
     _check_surplus(festival, tolerance, journal, lacking)
 
