@@ -60,6 +60,10 @@ def test_story(name, manager):
         assert journal_verdict(journal).startswith(FINISHED)
 
 
+def test_rejected_top_up_is_named():
+    assert close("top_up top_up@B=20 steal@B#2 hurried").risks["rejected"] == 20_00
+
+
 def test_organiser_bears_a_declined_top_up_at_a_traders_lost_till():
     journal = close("top_up@B partition confirm_declined_top_up=30 lose buy hurried")
     assert journal.balances()[Account.DRAWERS] == 30_00

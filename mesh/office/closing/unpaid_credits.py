@@ -11,7 +11,7 @@ from mesh.messages import _
 from mesh.office.closing.outcome import Answers, Outcome, Scope, as_entries
 from mesh.office.lost_till_money import Shortages, is_shortage_of
 from mesh.office.payouts.planning import event_config
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.views.adjusting.search import find_decided
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
@@ -19,6 +19,9 @@ from mesh.payments.views.wristbands.adjustments import adjustment_id, supersedin
 
 def unpaid_credit_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
     cards = holdings.views.cards
+    bodies = (signed.body for signed in cards.adjustments(Reason.MISSING_TAPS, only=only))
+    if not any(body.top_ups_minor > 0 and body.gap != UNFINISHED_TOP_UP for body in bodies):
+        return  # So that a wristband's page reads no other account.
     shortages = Shortages(holdings)
 
     def is_short(posted: ManagerAdjustment) -> bool:
