@@ -44,6 +44,7 @@ from mesh.office.spreadsheets.stock import read_stock
 from mesh.office.state import OfficeState, load_office
 from mesh.office.stock import (
     StockSurvey,
+    book_to_bars,
     expected_stock,
     plan_count,
     plan_delivery,
@@ -53,6 +54,7 @@ from mesh.office.stock import (
 )
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.staff import StaffList
+from mesh.payments.entries.stock import Delivery
 from mesh.payments.formats.currency import Currency
 from mesh.payments.remedies import PublishPrices, Refusal
 from mesh.payments.views.config.automerge_document import FiscalCountry
@@ -185,7 +187,15 @@ def import_delivery(
     dry_run: bool = False,
 ) -> DeliveryPreview | None:
     """Return None if an identical delivery is already recorded, unless `again` is set."""
-    preview = _read_quantities(venue, data, note, is_count=False, dry_run=dry_run)
+    read = _read_quantities(venue, data, note, is_count=False, dry_run=dry_run)
+    # The same list may have been recorded while its registers still had stocks of their own.
+    if not again and Delivery(read.quantities).places in (one.places for one in read.office.views.stock.deliveries()):
+        return None
+    booked = book_to_bars(read.office.views, read.quantities)
+    for name in sorted({name for name, _ in read.quantities.keys() - booked.keys()}):
+        if bar := read.office.views.venue.bars().group_of(name):
+            note(f"Goods that {name} sells from the stock of {bar} are booked to {bar}.")
+    preview = DeliveryPreview(read.office, booked, sorted({bar for bar, _ in booked}), read.warnings)
     if plan_delivery(preview.office, preview.quantities, again=again) is None:
         return None
     review(preview)

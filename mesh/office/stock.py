@@ -46,6 +46,18 @@ def stranded_stock_warnings(office: OfficeState, after: Catalogue) -> list[str]:
 # -- Deliveries --------------------------------------------------------------------------------------------------------
 
 
+def book_to_bars(views: DeviceViews, quantities: Mapping[tuple[str, int], int]) -> dict[tuple[str, int], int]:
+    """Move a delivery's rows for registers to the bars whose stock they sell, so that their past sales stay there."""
+    places, booked = StockPlaces(views.stock, views.venue.bars(), views.catalogue), Counter[tuple[str, int]]()
+    for (name, product), quantity in quantities.items():
+        booked[places.shared_bar(name, product) or name, product] += quantity
+    if not any(booked.values()):
+        raise ListRejected(
+            "this only moves goods between a bar and registers that share its stock. Nothing was recorded"
+        )
+    return {row: quantity for row, quantity in booked.items() if quantity}
+
+
 def plan_delivery(office: OfficeState, quantities: Mapping[tuple[str, int], int], *, again: bool) -> Delivery | None:
     """Check quantities by (bar, product number). Return None for a duplicate delivery, unless `again` is set."""
     stock = office.views.stock
@@ -134,6 +146,14 @@ def _held_logs(holdings: Holdings, log_ids: Iterable[bytes]) -> Iterator[HeldLog
 def plan_count(views: DeviceViews, numbers: Mapping[tuple[str, int], int], survey: StockSurvey) -> StockCount:
     """Return the count of these quantities by (bar, product number), as of the survey."""
     bars, counted = views.venue.bars(), {folded_name(bar) for bar, _ in numbers}
+    places = StockPlaces(views.stock, bars, views.catalogue)
+    rows = {(folded_name(name), product) for name, product in numbers}
+    for name, product in numbers:
+        if (bar := places.shared_bar(name, product)) and (folded_name(bar), product) not in rows:
+            raise ListRejected(
+                f"{name} sells {product_name(views.catalogue, product)} from the stock of {bar}, so this would count "
+                f"it twice. Nothing was recorded: count {bar} instead, with all its registers"
+            )
     placed = {register for _, register, _ in bars.placements if not bars.get(register)}
     members = {register: bar for register in placed if folded_name(bar := bars.group_of(register)) in counted}
     concerned = (
@@ -155,9 +175,7 @@ def plan_count(views: DeviceViews, numbers: Mapping[tuple[str, int], int], surve
 
 def expected_stock(count: StockCount, survey: StockSurvey, bar: str, product: int) -> int:
     """Return what a row of the count should find, with the stock of the registers that it covers."""
-    separate = {folded_name(place) for place, number in count.numbers if number == product}
-    members = {folded_name(name) for name, at in count.members.items() if folded_name(at) == folded_name(bar)}
-    levels = (survey.levels.get((place, product)) for place in {folded_name(bar), *(members - separate)})
+    levels = (survey.levels.get((place, product)) for place in {folded_name(bar), *count.covered(bar, product)})
     return sum(level.delivered - level.taken for level in levels if level)
 
 

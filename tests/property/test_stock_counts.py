@@ -14,7 +14,8 @@ from gateway.settlement.accounting.stock import ShopOrderRequest
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.takings_index import TakingsIndex
 from mesh.core.kinds import Kind
-from mesh.office.stock import StockSurvey, expected_stock, mark_devices, plan_count
+from mesh.office.lists import ListRejected
+from mesh.office.stock import StockSurvey, book_to_bars, expected_stock, mark_devices, plan_count
 from mesh.payments.entries.clocks import LEDGER
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from mesh.payments.views.config.bars import Bar, Bars, Placement, bar_tag
@@ -88,14 +89,17 @@ class Night:
     def deliver(self, office, numbers):
         self.deliveries += 1
         self.clock(office.log)
-        office.deliver(numbers, again=self.deliveries)
+        office.deliver(book_to_bars(self.held_by(office).views, numbers), again=self.deliveries)
 
     def sync(self, office, logs):
         self.known[office] |= {log.log_id: len(log.entries) for log in logs}
 
-    def count(self, office, numbers):
+    def held_by(self, office):
         self.sync(office, [office.log])
-        held = HeldLogs(self.venue, [up_to(log, self.known[office].get(log.log_id, 1)) for log in self.logs])
+        return HeldLogs(self.venue, [up_to(log, self.known[office].get(log.log_id, 1)) for log in self.logs])
+
+    def count(self, office, numbers):
+        held = self.held_by(office)
         held.certificate, now_ms = office.log.device.certificate, self.clock(office.log)
         offsets = {one: error - self.errors_ms[held.certificate.serial] for one, error in self.all_errors().items()}
         survey = StockSurvey(now_ms, mark_devices(held, now_ms, offsets), held.views.stock.deliveries(), {}, ())
@@ -143,8 +147,11 @@ def play(night, rng):
                 night.sell(name, {product: -1}, about=nonce)
                 truth[SHELVES[name], product] += 1
             case "deliver":
-                night.deliver(office, {shelf: quantity})
+                night.deliver(office, {(rng.choice((name, SHELVES[name])), product): quantity})
                 truth[shelf] += quantity
+            case "count" if name != SHELVES[name] and rng.random() < 0.3:
+                with pytest.raises(ListRejected, match="count Main instead"):
+                    night.count(office, {(name, product): quantity})
             case "count":
                 if len({night.errors_ms[one.log.device.certificate.serial] for one in night.offices}) > 1:
                     night.sync(
@@ -199,6 +206,51 @@ def test_count_of_a_bar_covers_the_stock_of_its_registers(night):
     night.sell("Two", {1: 2})  # It has not heard of its move.
     assert night.at_office() == night.at_ledger() == {("main", 1): 137, ("two", 2): 7}
     assert night.at_ledger(ledger)["main", 1] == 136, "the reservation stands"
+
+
+@pytest.fixture
+def counted_bar(night):
+    """Main has 177 left, after its count took over the stock of One, and Two sold 4."""
+    night.deliver(night.offices[0], {("One", 1): 100})
+    night.place("One", "Two")
+    night.restart("Two")
+    night.count(night.offices[0], {("Main", 1): 181})
+    night.sell("Two", {1: 4})
+    return night
+
+
+def test_register_that_sells_its_bars_stock_is_counted_only_together_with_the_bar(counted_bar):
+    night, office = counted_bar, counted_bar.offices[0]
+    with pytest.raises(ListRejected, match="One sells Beer from the stock of Main"):
+        night.count(office, {("One", 1): 90})
+    night.count(office, {("One", 1): 90, ("Main", 1): 87})
+    assert night.at_office() == night.at_ledger() == {("main", 1): 87, ("one", 1): 90}
+
+
+def test_delivery_to_a_register_is_booked_to_the_bar_whose_stock_it_sells(counted_bar):
+    night, office = counted_bar, counted_bar.offices[0]
+    night.deliver(office, {("Two", 1): 24, ("Main", 1): 6, ("Two", 2): 5})
+    assert night.at_office() == night.at_ledger() == {("main", 1): 207, ("two", 2): 5}
+    with pytest.raises(ListRejected, match="only moves goods"):
+        night.deliver(office, {("Two", 1): 24, ("Main", 1): -24})
+
+
+def test_delivery_by_an_office_that_knows_of_no_bar_does_not_raise_its_stock(counted_bar):
+    night = counted_bar
+    night.deliver(night.offices[1], {("Two", 1): 24})
+    assert night.at_office() == night.at_ledger() == {("main", 1): 177, ("two", 1): 24}
+
+
+def test_register_that_leaves_a_counted_bar_takes_none_of_its_sales_along(counted_bar):
+    night, office = counted_bar, counted_bar.offices[0]
+    edit = ConfigEdit(bars=Bars(placements=(Placement(2, "Two", "Two"),)))
+    office.log.append(Kind.VENUE_CHANGE, make_change(night.changes, office.log.log_id, edit))
+    night.registers["Two"].restart(night=1, bar=b"")
+    night.deliver(office, {("Two", 1): 24})
+    night.sell("Two", {1: 1})
+    assert night.at_office() == night.at_ledger() == {("main", 1): 177, ("two", 1): 23}
+    night.count(office, {("Two", 1): 20})
+    assert night.at_office() == night.at_ledger() == {("main", 1): 177, ("two", 1): 20}
 
 
 def test_refund_after_a_move_returns_goods_to_the_new_bar(night):

@@ -39,7 +39,9 @@ def _quantities_form(visit: Visit, *, is_count: bool) -> Page:
     with visit.replica(with_stores=False) as replica:
         views, bars = replica.holdings.views, replica.holdings.views.venue.bars()
         registers = [bars.group_of(device.name) or device.name for device in devices if device.roles & SELLING]
-        places = views.stock.bar_names([*registers, *(bar.name for bar in bars)])
+        known = views.stock.bar_names([*registers, *(bar.name for bar in bars)])
+        stocked = {place for place, _ in views.stock.delivered()}
+        places = {key: name for key, name in known.items() if key in stocked or bars.get(key) or not bars.group_of(key)}
         products = list(stocked_products(views.stock, views.catalogue))
     names = sorted(places.values(), key=natural_order)
     return Page(

@@ -92,13 +92,17 @@ def describe_delivery(delivery: DeliveryPreview) -> str:
 def movement_rows(office: OfficeState, quantities: Mapping[tuple[str, int], int]) -> Sequence[Sequence[str]]:
     """Return the table of a delivery, starting with its headings."""
     supplies, rows = office.views.stock.supplies(), [("Bar", "Product", "Before", "Change", "Total delivered")]
+    is_counted = False
     for (bar, product), quantity in quantities.items():
         supply, name = (
             supplies.get((folded_name(bar), product), Supply()),
             product_name(office.views.catalogue, product),
         )
-        before, note = max(0, supply.quantity), " from the last count" if supply.count else ""
-        rows.append((bar, name, f"{before}{note}", f"{quantity:+}", f"{before + quantity}{note}"))
+        before = max(0, supply.quantity)
+        rows.append((bar, name, str(before), f"{quantity:+}", str(before + quantity)))
+        is_counted |= supply.count is not None
+    if is_counted:  # A count replaces the earlier deliveries, so there is no total of them.
+        return [(bar, name, change) for bar, name, _, change, _ in rows]
     return rows
 
 

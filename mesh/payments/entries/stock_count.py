@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from mesh.core.codec import Value, decode_array, encode
-from mesh.core.device_name import check_device_name
+from mesh.core.device_name import check_device_name, folded_name
 from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
@@ -44,6 +44,11 @@ class StockCount:
     """By serial."""
     deliveries: frozenset[bytes]
     """The digests of the deliveries that the office knew."""
+
+    def covered(self, bar: str, product: int) -> set[str]:
+        """Return the case-folded names of the registers whose stock a bar's row includes."""
+        members = {folded_name(name) for name, at in self.members.items() if folded_name(at) == folded_name(bar)}
+        return members.difference(folded_name(place) for place, number in self.numbers if number == product)
 
     def encode(self) -> bytes:
         rows: list[Value] = [[*key, quantity] for key, quantity in sorted(self.numbers.items())]

@@ -143,7 +143,18 @@ class StockPlaces:
         if not bar and self.taken_over.get(own) == folded_name(self.bars.group_of(register)):
             bar = self.taken_over[own]  # A register that is offline has not followed its move yet.
         has_own = (own in self.counts or self.delivered.get(own)) and not self.bars.get(register)
-        return own if not bar or has_own else (folded_name(bar), own[1])
+        shared = folded_name(bar), own[1]
+        if has_own and shared in self.counts and own[0] in self.counts[shared].covered(*shared):
+            return shared  # Otherwise a later stock of its own would hand its sales since that count back to the bar.
+        return own if not bar or has_own else shared
+
+    def shared_bar(self, register: str, product: int) -> str:
+        """Return the register's bar if it has been selling this product from a bar's stock, or an empty string."""
+        bar = self.bars.group_of(register)
+        if self.key(register, bar, product)[0] == folded_name(register):
+            return ""
+        has_stock = any((folded_name(one), product) in self.delivered for one in self.bars.history(register))
+        return bar if has_stock else ""
 
     def level(self, key: StockKey, sold: int, sold_since: int) -> StockLevel:
         """Combine a stock with all its sales and those since its count. `delivered` absorbs what the count found."""

@@ -377,6 +377,24 @@ def test_typed_delivery_may_be_repeated_after_a_warning(venue, bar):
         assert "Bar A Beer 58 3 55" in browser.confirm(second).text
 
 
+def test_register_whose_bar_was_counted_has_no_stock_of_its_own(venue, bar, tmp_path):
+    sheet = tmp_path / "stock.csv"
+
+    def run(command, rows, **expected):
+        sheet.write_text(f"bar;product;number\n{rows}\n")
+        return " ".join(tapmesh("stock", command, sheet, "--venue", venue, *OFFLINE, **expected).split())
+
+    tapmesh("venue", "bars", "set", "Main", "Bar A", "--venue", venue, *OFFLINE)
+    run("count", "Main;Beer;181\nMain;Fries;0")
+    assert "count Main instead" in run("count", "Bar A;Beer;90", code=2)
+    assert "already recorded" in run("deliver", "Bar A;Beer;10\nBar A;Fries;1")
+    delivered = run("deliver", "Bar A;Beer;24")
+    assert "are booked to Main" in delivered and "Bar Product Change Main Beer +24" in delivered
+    assert {key: level.left for key, level in survey_stock(venue).levels.items()} == {("main", 1): 205, ("main", 2): 0}
+    with running_office(venue) as browser:
+        assert "Bar A" not in browser.get(COUNT).html
+
+
 def test_count_by_command_is_idempotent(venue, bar, tmp_path):
     (counts := tmp_path / "counts.csv").write_text("bar;product;number\nbar a;Beer;\nbar a;Fries;0\n")
     command = ("stock", "count", counts, "--venue", venue, *OFFLINE)
