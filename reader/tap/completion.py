@@ -8,7 +8,7 @@ gets a balance sync in place of the credit. Staff who meant another credit enter
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.messages import _
+from mesh.messages import _, join_with_word
 from mesh.payments.entries.completed_top_up import CompletedTopUp
 from reader.orders.intent import Basket
 from reader.orders.operations import CREDIT
@@ -19,9 +19,7 @@ from reader.wristbands.authorisation import DeclineReason, PresentedWristband, T
 from reader.wristbands.interrupted_credits import InterruptedCredits
 from reader.wristbands.torn_tap import TornTapVerdict
 
-NOTHING_ELSE_ADDED: Final = _(
-    "An earlier, interrupted payment was added instead. If yours is a new one, enter it again."
-)
+ADDED_INSTEAD: Final = _("An interrupted payment was added instead: {payment}. If yours is a new one, enter it again.")
 ASK_OFFICE: Final = _("Send the guest to the office, which credits an interrupted top-up or refund of {amount}.")
 ISSUE_FIRST: Final = _("Issue this wristband without an amount, then use Sync balance: its top-up is in the account.")
 SYNC_LATER: Final = _("An interrupted top-up is in the account. If the wristband lacks it, use Sync balance later.")
@@ -57,6 +55,19 @@ def instead_of(basket: Basket, presented: PresentedWristband, context: TapContex
     if basket.info is CREDIT and presented.settlement.exact_minor() is None:
         return _refusal(SYNC_LATER)
     return None
+
+
+def describe_sync(sync: Basket, presented: PresentedWristband, context: TapContext) -> str:
+    """Name the payments that a sync from :func:`instead_of` adds. Earlier syncs may have delivered the others."""
+    assert presented.record is not None and context.terms is not None
+    money, added_minor = context.terms.currency.format, sync.amount_minor - presented.record.balance
+    credited = context.interrupted_credits(presented.card).credited.values()
+    payments = [(one.tap.amount_minor, one.till.name) for one in credited]
+    conjunction = _("and")
+    if sum(minor for minor, _till in payments) != added_minor:
+        payments, conjunction = sorted({one for one in payments if one[0] == added_minor}), _("or")
+    named = (_("{amount} at {device}").format(amount=money(minor), device=till) for minor, till in payments)
+    return ADDED_INSTEAD.format(payment=join_with_word(conjunction, named) or money(added_minor))
 
 
 def _may_repeat(basket: Basket) -> bool:

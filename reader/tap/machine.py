@@ -330,7 +330,8 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         case TapRefusal() as refusal:
             return _decline(state, basket, presented, refusal, context)
         case Basket() as sync:
-            return _start_tap(replace(state, displaced_by_sync=basket.tap_id), sync, read, context)
+            text = completion.describe_sync(sync, presented, context)
+            return _start_tap(replace(state, displaced_by_sync=basket.tap_id, added_instead=text), sync, read, context)
         case _:
             return _start_tap(state, basket, read, context)
 
@@ -501,7 +502,7 @@ def _on_committed(state: TapState, phase: phases.Committing, context: TapContext
         armed = next_in_queue(state.queue, intent)
     elapsed_ms = (context.now_us - phase.began_us) / 1000
     remainder = context.remainder_after(intent)
-    warning = completion.NOTHING_ELSE_ADDED if intent.tap_id == state.displaced_by_sync else ""
+    warning = state.added_instead if intent.tap_id == state.displaced_by_sync else ""
     green = Green(intent, context.usable_after(intent), elapsed_ms, False, remainder, warning)
     open_intents = tuple(
         replace(opened, committed=True) if opened.intent.tap_id == intent.tap_id else opened

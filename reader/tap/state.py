@@ -46,6 +46,8 @@ class TapState:
     """The torn load of a ticket's credit that was cancelled since the last order or wristband."""
     displaced_by_sync: bytes = b""
     """The tap id of the latest order that got a balance sync instead (:mod:`reader.tap.completion`)."""
+    added_instead: str = ""
+    """What staff are told once that sync is written."""
     share: Basket | None = None
     """The amount of which the latest tap pays only a part, because of the per-tap cap."""
     given_up: Intent | None = None

@@ -27,8 +27,8 @@ class InterruptedCredits:
     """The top-ups whose payment was kept, and which no account has yet."""
     repeated: set[bytes] = field(default_factory=set)
     """The tap ids among those that may have been entered again. Only a count, or staff, can tell."""
-    credited: set[bytes] = field(default_factory=set)
-    """The tap ids of those that the account has. The chip may lack them."""
+    credited: dict[bytes, UnfinishedTopUp] = field(default_factory=dict)
+    """Those that the account has, by tap id. The chip may lack them."""
     undecided_minor: int = 0
     """What only a manager can credit."""
 
@@ -49,7 +49,7 @@ def find_interrupted_credits(views: DeviceViews, card: bytes) -> InterruptedCred
         decision = adjustment_for(views.cards, top_up)
         is_accepted = decision is not None and any(decision.amounts)
         if is_accepted or is_posted_after_reissue(views, top_up) or is_corrected_at_till(views, top_up):
-            found.credited.add(tap_id)
+            found.credited[tap_id] = top_up
         elif decision is not None or not is_unposted(views.tickets, top_up):
             continue
         elif top_up.kept is None or not rules_of(views.money_rules()).completes_top_ups:

@@ -48,6 +48,23 @@ def test_restarted_ledger_pairs_a_completion_with_the_payment(tmp_path):
         assert desk.pay(chip, 500) and posted_minor(site, chip) == 6500
 
 
+def test_sync_names_the_top_up_that_it_adds_and_no_earlier_one(tmp_path):
+    with closing(Site(tmp_path)) as site:
+        desk, chip = keep_torn_top_up(site)
+        desk.ring(Operation.REFUND, 5000)
+        desk.hold(chip)
+        assert "added instead: EUR 50.00 at Gate. If" in greens(desk.hold(chip))[0].warning
+        desk.served()
+        tent = site.reader("Tent")
+        tent.ring(Operation.TOP_UP, 1000)
+        tent.hold(chip, torn_after=0)
+        tent.cancel(), tent.served()
+        site.sync()
+        desk.ring(Operation.REFUND, 1000)
+        desk.hold(chip)
+        assert "added instead: EUR 10.00 at Tent. If" in greens(desk.hold(chip))[0].warning
+
+
 def test_top_up_that_was_kept_under_rules_7_is_completed_after_the_switch(tmp_path):
     with closing(Site(tmp_path, rules=7)) as site:
         desk, chip = keep_torn_top_up(site)

@@ -146,7 +146,7 @@ def test_completed_top_up_is_forgotten_if_its_wristband_was_written_and_then_rep
     cancel_top_up(bar, chip, torn_after=10)
     bar.served()
     (torn,) = bar.machine.torn_intents
-    bar.interrupted.credited.add(torn.tap_id)
+    bar.interrupted.credited[torn.tap_id] = None
     till.sale(500)
     till.hold(chip)
     reissue(world, till, chip, 1500)
