@@ -55,9 +55,9 @@ class Done:
 class NeedsConfirmation(Exception):
     """An action has stopped to show a preview."""
 
-    def __init__(self, html: str, button: str) -> None:
+    def __init__(self, html: str, button: str, *, is_question: bool = False) -> None:
         super().__init__(button)
-        self.html, self.button = html, button
+        self.html, self.button, self.is_question = html, button, is_question
 
 
 @dataclass(slots=True)
@@ -129,6 +129,12 @@ class Submission:
         html = render(self.office, self.user, template, context)
         if html != self.confirmed:
             raise NeedsConfirmation(html, button)
+
+    def ask(self, template: str, /, *, button: str, **context: object) -> None:
+        """As :meth:`confirm`, for a question. The preview that follows it is not announced as a changed one."""
+        html = render(self.office, self.user, template, context)
+        if html != self.confirmed:
+            raise NeedsConfirmation(html, button, is_question=True)
 
 
 type PageHandler = Callable[[Visit], Page | Download]

@@ -44,6 +44,7 @@ class Failed:
 class Preview:
     html: str
     button: str
+    is_question: bool = False
 
 
 type Outcome = Done | Page | Download | Failed | Preview
@@ -153,7 +154,7 @@ class Jobs:
                 return job.action.run(Submission(self._office, job.owner, job.data, confirmed, job.answers))
         except Exception as failure:  # noqa: BLE001  # The user must learn of every failure, including a bug.
             if isinstance(stop := first_error(failure), NeedsConfirmation):
-                return Preview(stop.html, stop.button)
+                return Preview(stop.html, stop.button, stop.is_question)
             return Failed(describe_failure(failure))
 
 

@@ -86,7 +86,7 @@ def test_credit_for_a_known_tap_must_have_its_amount():
     with after(TORN) as event:
         draft = request(event, 25)
         tap, _no_tap = choices(event, draft)
-        with pytest.raises(CannotAdjust, match=r"not for EUR 25\.00.*interrupted credit of EUR 20\.00"):
+        with pytest.raises(CannotAdjust, match=r"not for EUR 25\.00.*interrupted top-up of EUR 20\.00"):
             draft(event.office, replaces=tap)
 
 

@@ -92,7 +92,7 @@ def correct(form: Submission) -> Done:
             form, lambda holdings: plan_correction(holdings, amount, source, target, note, chosen_night(form), replaces)
         )
     except PurposeNeeded as question:
-        form.confirm("correction_purpose.html", button="Preview the correction", choices=question.choices)
+        form.ask("correction_purpose.html", button="Preview the correction", question=question)
         raise Refusal("nothing was signed, because you did not choose what the correction is for") from None
 
 

@@ -20,6 +20,7 @@ from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.payments.views.wristbands.adjustments import adjustment_id
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.untrusted_reissues import untrusted_partners
 
@@ -27,14 +28,14 @@ NO_TAP: Final = "none"
 
 
 class PurposeNeeded(CannotAdjust):
-    """The correction may replace a tap. `choices` has the label of each possible answer."""
+    """The correction may replace a tap. `subject` describes it, and `choices` has the label of each answer."""
 
-    def __init__(self, choices: Mapping[str, str]) -> None:
+    def __init__(self, subject: str, choices: Mapping[str, str]) -> None:
         listed = (f"\n  --replaces {name}: {label}" for name, label in choices.items())
         super().__init__(
             "nothing was signed, because a tap could count twice. Say what this correction is for:", *listed
         )
-        self.choices = choices
+        self.subject, self.choices = subject, choices
 
 
 class KnownTaps(NamedTuple):
@@ -66,6 +67,8 @@ def find_known_taps(holdings: Holdings, correction: ManagerAdjustment) -> dict[s
         if amounts_minor:
             state = "An interrupted" if first.doubt is Doubt.UNFINISHED else "A missing or untrusted"
             kind = "credit" if correction.wristband_minor > 0 else "debit"
+            if any(draft.top_ups_minor > 0 and draft.top_ups_minor in amounts_minor for draft in drafts):
+                kind = "top-up"
             amount = money(max(map(abs, amounts_minor)))
             place = "an unknown device" if first.device is None else first.device.name
             detail = f"{state} {kind} of {amount} at {place}, in night {first.draft.night}."
@@ -85,7 +88,10 @@ def require_purpose(holdings: Holdings, known: Mapping[str, KnownTaps], correcti
     for device in _lost_registers(holdings, correction):
         choices[device.fingerprint.replace(" ", "")] = f"A tap at {device.name} that the office does not know of."
     if choices:
-        raise PurposeNeeded({**choices, NO_TAP: "No tap. It is a gift, or corrects something else."})
+        amount = event_config(holdings.views).currency.format(abs(correction.wristband_minor))
+        direction = "to" if correction.wristband_minor > 0 else "from"
+        subject = f"It moves {amount} {direction} wristband {wristband_number(correction.card)}."
+        raise PurposeNeeded(subject, {**choices, NO_TAP: "No tap. It is a gift, or corrects something else."})
 
 
 def require_posted(holdings: Holdings, known: Mapping[str, KnownTaps], device: DeviceCertificate) -> None:

@@ -481,9 +481,11 @@ def test_page_asks_whether_a_correction_replaces_a_tap(event):
     with running_office(event.home) as browser:
         question = browser.submit(browser.get("/adjustments"), "/adjustments/correct", **form)
         assert "A tap at Bar A that the office does not know of" in question.text
+        assert f"It moves EUR 20.00 to wristband {event.number}." in question.text
         assert "you did not choose" in browser.confirm(question).text
         question = browser.submit(browser.get("/adjustments"), "/adjustments/correct", **form)
         preview = browser.submit(question, "/confirm", replaces=event.dead.device.certificate.fingerprint)
+        assert "confirm again" not in preview.text and "out of date" not in preview.text
         assert "Signed 1 adjustment" in browser.confirm(preview).text
     assert event.books()[0] == 220_00
     event.late.clear()
