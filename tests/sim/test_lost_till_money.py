@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from gateway.office.text.payouts import describe_hold
 from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind
 from mesh.office.closing.plan import plan_closing
@@ -157,6 +158,7 @@ def test_first_credit_above_the_cap_waits_for_its_money_or_the_manager():
         assert {held.reasons for held in plan_run(event.office, event.claims).held} == {
             (ClaimHold.POSSIBLE_REPLACEMENT,)
         }
+        assert "Enter the totals" not in describe_hold(ClaimHold.POSSIBLE_REPLACEMENT)
         assert paid_euros(event) == 0
         choose_last(event)
         assert paid_euros(event) == 295

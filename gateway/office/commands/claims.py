@@ -118,8 +118,8 @@ def retry(name: str, venue: Path) -> None:
 def reject(name: str, venue: Path, page: str | None, *, no_page: bool) -> None:
     """Reject a claim, so that it is not paid.
 
-    CLAIM is an id from 'payouts claims'. This does not stop a transfer that was already exported. To undo it, use
-    'payouts choose'.
+    CLAIM is an id from 'payouts claims', or the number of a wristband that has only one. This does not stop a transfer
+    that was already exported. To undo it, use 'payouts choose'.
     """
     with open_with_views(venue, page, use_page=not no_page) as (claims, views):
         echo(f"Rejected {reports.claim_text(claims.reject(views, name))}.")

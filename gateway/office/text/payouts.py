@@ -87,8 +87,8 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "If you know that it is the owner's, 'choose' it."
     ),
     ClaimHold.POSSIBLE_REPLACEMENT: ListClaims().offer(
-        "Enter the totals, and what a trader's lost till took. If the money is missing, ask the guest whether a "
-        "wristband was replaced. Reject a claim for the old one, and 'choose' any other."
+        "It is paid once the totals, or what a trader's lost till took, include that money. If they lack it, ask the "
+        "guest whether a wristband was replaced. Reject a claim for the old one, and 'choose' any other."
     ),
     ClaimHold.RETURNED: advise(
         "The guest can claim again. Otherwise ",

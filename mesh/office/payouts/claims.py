@@ -36,6 +36,7 @@ from mesh.payments.remedies import ListClaims, SetGuestPage, advise
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.payments.views.wristbands.replacements import current_replacements
 from mesh.progress import track
@@ -242,8 +243,14 @@ class Claims:
         return claim
 
     def _find(self, name: str) -> tuple[Claim, list[StoredClaim]]:
-        """Return a claim, and all claims for its wristband."""
+        """Return a claim, and all claims for its wristband. A wristband's only claim also goes by its number."""
         claims = self.store.load()
+        numbered = [one for one in claims if wristband_number(one.claim.wristband) == name.strip().lower()]
+        if len(numbered) == 1:
+            return numbered[0].claim, numbered
+        if numbered:
+            ids = ", ".join(short_id(one.claim.id) for one in numbered)
+            raise PayoutRefused(f"wristband {name} has several claims, so nothing was changed. Give one id: {ids}")
         hint = advise(ListClaims().phrase("'{}' lists the claims"), ". Nothing was changed")
         claim = select_by_id({one.claim.id: one.claim for one in claims}, name, "claim", hint)
         return claim, [one for one in claims if one.claim.wristband == claim.wristband]

@@ -53,6 +53,19 @@ def test_account_with_many_claims_is_named_and_paid_but_a_family_and_donations_a
     assert (plan["total_minor"], plan["held_back"], plan["claims_after_loss"]["count"]) == (120_00, [], 0)
 
 
+def test_only_claim_of_a_wristband_is_rejected_by_its_number(desk):
+    band, contested = guests(desk, 2)
+    desk.receive_logs()
+    claim(desk, band, IBAN, 1)
+    claim(desk, contested, IBAN, 1)
+    with open_claims(desk.venue) as claims:
+        claims.add([Claim(bytes(range(16)), contested.card, 2, Payee("Bob", OTHER_IBAN))])
+    assert "Give one id" in desk.run("reject", wristband_number(contested.card), code=2)
+    desk.run("reject", wristband_number(band.card))
+    statuses = [row["status"] for row in desk.json("claims")["claims"]]
+    assert statuses.count("rejected") == 1
+
+
 def test_account_stays_named_when_most_of_its_claims_were_paid_earlier_but_not_once_they_are_rejected(desk):
     bands = guests(desk, 4)
     desk.receive_logs()
