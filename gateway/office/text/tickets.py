@@ -134,7 +134,9 @@ def books_tables(books: TicketBooks, *, as_formulas: bool = True) -> Iterator[Ta
     rows = [(_name(one.place, one.ticket), one.fate.value, _verdict(one), money(one.amount_minor)) for one in cancelled]
     yield from _table("Cancelled credit", 3, ("Ticket", "State", "Safe to refund", "Amount"), rows)
     uncovered = [(_name(place, ticket), money(minor)) for place, ticket, minor in books.uncovered]
-    yield from _table("Loaded, but not paid in the shop's newest list", 1, ("Ticket", "Amount"), uncovered)
+    yield from _table(
+        "Loaded, but absent from the shop's newest list, or unpaid in it", 1, ("Ticket", "Amount"), uncovered
+    )
 
 
 def books_notes(books: TicketBooks) -> Iterator[str]:
@@ -165,6 +167,8 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
             f"A lost or revoked till may have loaded some of the credit to refund: {', '.join(books.lost_tills)}. "
             f"Refund it all the same. You bear what is paid twice, which is at most {money(safe_minor)}."
         )
+    if books.uncovered:
+        yield "A loaded ticket that is absent from a partial export may well be paid. Import a complete one to check."
     if books.lacks_orders:
         yield Caution("Warning: this office does not know the orders of some tickets. Import a complete export again.")
     if books.unlisted_minor:

@@ -29,6 +29,7 @@ def test_page_shows_later_use_and_a_claim_stays_held_after_unblocking(tmp_path):
             assert "Held back: reported lost Choose Reject" in claims.text
             page = manager.submit(page, "/wristbands/unblock")
             assert "Block lost wristband" in page.text and "so a claim may be a finder's" in page.text
+            assert "its access code as proof" in page.text
             assert f"Wristband {event.number} is no longer blocked" in manager.get("/changes").text
             page = manager.submit(page, "/wristbands/block")
             assert "replacement PIN" in page.text and pin not in page.text

@@ -587,3 +587,11 @@ def test_import_whose_signing_failed_can_be_repeated(tmp_path, monkeypatch):
         with pytest.raises(LocalError, match="in use"):
             run_import(ADDED_AGAIN)
     assert run_import(ADDED_AGAIN).withdrawn == Tally(1, 5000)
+
+
+def test_loaded_ticket_that_a_partial_export_lacks_is_not_called_unpaid():
+    shop = Shop()
+    shop.load(ANNA, shop.gates[0])
+    shop.read(export(order("BERTS", "30.00")))
+    notes = " ".join(books_notes(read_books(shop.holdings(), shop.orders)))
+    assert "absent from a partial export may well be paid" in notes
