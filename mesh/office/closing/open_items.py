@@ -64,7 +64,7 @@ class Risk(StrEnum):
 
 RISK_LABELS: Final = {
     Risk.CLONES: "Cloned or lost wristbands, not reimbursed",
-    Risk.UNREIMBURSED: "Spent with lost or cloned wristbands and not reimbursed, if somebody else spent it",
+    Risk.UNREIMBURSED: "Not reimbursed to guests whose money somebody else may have spent",
     Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
     Risk.ALLOWANCES: "Lost tills' top-ups, if crew allowances or replacements",
     Risk.TICKETS: "Credit from unknown tickets, if the shop cancelled them",

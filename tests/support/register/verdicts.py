@@ -120,10 +120,11 @@ def _of_online_checks():
         SettlementStatus(check_state=OnlineCheckState.UNKNOWN_THERE),
         SettlementStatus(reserved_minor=1),
     )
-    causes = (*Limit, *Doubt)
     yield _decline(*_texts(decline_text.reserved_elsewhere(AMOUNT)))
     yield _decline(*_texts(decline_text.payout_above_ceiling(AMOUNT)))
     for operation in (Operation.SALE, Operation.TOP_UP, Operation.PAYOUT, Operation.REISSUE):
+        # Only payouts and replacements need approval whatever their amount.
+        causes = [one for one in (*Limit, *Doubt) if operation is not Operation.SALE or one is not Doubt.UNAPPROVED]
         texts = [
             decline_text.above_ledger_balance(operation, AMOUNT),
             *(decline_text.check_pending(operation, cause) for cause in causes),
