@@ -150,6 +150,8 @@ class LedgerIngest:
     @property
     def aborted_writes(self) -> AbortedWritesView:
         """The records of torn taps, each of which directly precedes its abort. They too are loaded when needed."""
+        if not self._unread_aborts:  # Even an empty prefetch would replace the entries that were read ahead.
+            return self._aborted_writes
         self._rows.prefetch_entries((abort.log, abort.seq - 1, abort.seq - 1) for abort in self._unread_aborts)
         for abort in self._unread_aborts:
             for entry_id, data in self._rows.entries(abort.log, abort.seq - 1, abort.seq - 1):

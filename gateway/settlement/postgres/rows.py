@@ -114,6 +114,7 @@ class PostgresRows:
 
     def prefetch_entries(self, ranges: Iterable[rows.EntryRange]) -> None:
         self._entries.load(ranges)
+        self._unread_tap_entries = self._tap_entries()  # That has replaced the entries of the current page of taps.
 
     def prefetch_ids(self, ranges: Iterable[rows.EntryRange]) -> None:
         self._ids.load(ranges)
@@ -127,8 +128,11 @@ class PostgresRows:
 
     def _cache_taps(self, cards: Sequence[bytes]) -> None:
         self._taps |= (read := self._read_taps(cards))
-        self._unread_tap_entries |= {(tx.log, tx.seq, tx.seq) for taps in self._taps.values() for tx in taps}
+        self._unread_tap_entries |= self._tap_entries()
         self._reissues = {(tx.log, tx.tap_id) for taps in read.values() for tx in taps if has_reissue([tx])}
+
+    def _tap_entries(self) -> set[rows.EntryRange]:
+        return {(tx.log, tx.seq, tx.seq) for taps in self._taps.values() for tx in taps}
 
     def prefetch_taken(self, keys: Iterable[StockKey]) -> Iterator[StockKey]:
         for page in _pages(keys):
@@ -145,10 +149,11 @@ class PostgresRows:
         self._buffer.write(tables.ENTRY, zip(repeat(log), count(first_seq), ids, entries, strict=False))
 
     def entries(self, log: int, first_seq: int = 0, last_seq: int = ENTRY_SEQ_MAX) -> list[tuple[bytes, bytes]]:
-        if (log, first_seq, last_seq) in self._unread_tap_entries:
+        wanted = log, first_seq, last_seq
+        if wanted in self._unread_tap_entries and self._entries.get(*wanted) is None:
             self._entries.load(self._unread_tap_entries)
             self._unread_tap_entries = set()
-        if (cached := self._entries.get(log, first_seq, last_seq)) is not None:
+        if (cached := self._entries.get(*wanted)) is not None:
             return [row[2:] for row in cached]
         return self._run(queries.ENTRIES_OF_LOG, log, first_seq, last_seq)
 
