@@ -22,6 +22,18 @@ STORIES = {
     "four_lost_sales_take_its_place": (f"{NOT_ON_CHIP} buy@C=5 buy@C=7 buy@C=2 buy@C=3 lose@C buy", 12, 17),
     "lost_device_repeats_the_cancelled_sale": ("top_up buy@C=2!dcx partition@C buy@C=2 lose@C buy", 0, 2),
     "cancelled_sale_is_the_lost_devices_last": ("top_up buy@C=2!acx partition@C lose@C buy", 0, 2),
+    # A repeat of any but the last would be in the log, before the next abort.
+    "four_cancelled_sales_at_the_lost_device": (f"top_up=50 {'buy@C=5!ac ' * 4}lose@C buy", 0, 5),
+    "lost_device_repeats_its_last_cancelled_sale": (
+        "top_up=50 buy@C=5!ac buy@C=2!dcx partition@C buy@C=2 lose@C buy",
+        0,
+        2,
+    ),
+    "lost_device_repeats_before_another_cancels": (
+        "top_up=50 buy@C=2!dcx partition@C buy@C=2 lose@C buy=5!ac buy",
+        0,
+        2,
+    ),
 }
 
 

@@ -113,7 +113,7 @@ class GapDrafter:
         subject = second_subject(gap.record.hash)
         aborting_keys = self._views.cards.given_up_by(gap.record.hash)
         device = next((lost for lost in self._writers.lost_devices() if lost.log_key in aborting_keys), None)
-        if device is None or self._has_logged_since(device, gap):
+        if device is None or self._has_logged_since(device, gap) or self._has_aborted_since(device, gap):
             return None
         split = self._split(gap, device, credited_minor=0)
         if (top_up_minor := split.top_ups_minor) > 0:
@@ -145,6 +145,13 @@ class GapDrafter:
         later = (txn for txn, written in cards.taps(gap.card) if decode_record(written).seq > gap.record.seq)
         last_ms = self._views.open_bars.last_payment_ms(device.serial)
         return any(cards.time_ms(gap.card, txn) <= last_ms for txn in later if txn.operation != MOVED_AWAY)
+
+    def _has_aborted_since(self, device: DeviceCertificate, gap: HistoryGap) -> bool:
+        """Return True if a device has aborted a later write to the wristband. A repeat would precede that entry."""
+        cards = self._views.cards
+        records = (write.record for write in cards.aborted_writes(gap.card))
+        later = (record for record in records if decode_record(record).seq > gap.record.seq)
+        return any(device.log_key in cards.given_up_by(record_hash(record)[:HASH_PREFIX_BYTES]) for record in later)
 
     def _possibly_cancelled_minor(self, gap: HistoryGap) -> int:
         if gap.is_disputed:  # The guest pays nothing anyway.
