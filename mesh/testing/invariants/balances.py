@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from mesh.core.kinds import Operation
+from mesh.payments.entries.completed_top_up import BY_TILL
 from mesh.payments.entries.transaction import BLANK
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.testing.invariants.audit import DEBITS
@@ -30,10 +31,23 @@ def check_balances(world: World, view: WristbandsView, band_ids: Iterable[bytes]
             yield f"wristband {band_id.hex()} should have {expected}, but the ledger owes it {owed}"
 
 
+def completed_top_ups_minor(world: World, view: WristbandsView, band_id: bytes) -> int:
+    """Sum the money that staff kept for those torn top-ups of a wristband which a till has completed.
+
+    The view only says which were completed. One that nobody paid for, or whose tap counts too, adds nothing.
+    """
+    account = view.account(band_id)
+    completed = {signed.body.subject for signed in account.adjustments if signed.body.number == BY_TILL}
+    completed -= {tap.tap_id for tap in account.counted}
+    kept = (world.truth.kept_top_ups.get(tap_id) for tap_id in completed)
+    return sum(top_up.amount_minor for top_up in kept if top_up is not None and top_up.card == band_id)
+
+
 class BalanceOracle:
-    """Balances by the payments that honest screens approved. The view only says which of those survived."""
+    """Balances by the payments that honest screens approved or staff kept. The view only says which survived."""
 
     def __init__(self, world: World, view: WristbandsView) -> None:
+        self._world = world
         self._view = view
         self._observed: defaultdict[bytes, dict[bytes, ObservedPayment]] = defaultdict(dict)
         """Payments by wristband id and tap id. A reissue is listed under both of its wristbands."""
@@ -50,7 +64,7 @@ class BalanceOracle:
 
     def _kept_and_carried(self, band_id: bytes) -> tuple[int, int] | None:
         """Split a wristband's money into what stays on it and what follows the guest to its replacement."""
-        total_minor = 0
+        total_minor = completed_top_ups_minor(self._world, self._view, band_id)
         is_replaced = False
         for tap in self._view.account(band_id).counted:
             paid = self._observed[band_id].get(tap.tap_id)

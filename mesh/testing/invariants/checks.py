@@ -19,7 +19,7 @@ from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.views.wristbands.account import find_conflicts
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.testing.invariants.audit import audit, is_signed_by_author
-from mesh.testing.invariants.balances import check_balances
+from mesh.testing.invariants.balances import check_balances, completed_top_ups_minor
 from mesh.testing.invariants.registers import check_registers
 from mesh.testing.invariants.settlement import check_settlement
 from mesh.testing.invariants.standings import check_standings
@@ -182,7 +182,9 @@ def _check_ledger(world: World, view: WristbandsView) -> Iterator[str]:
     transactions = [txn for band_id in view.cards() for txn in view.account(band_id).counted]
     sold = _total(transactions, SALE=1, VOID=-1, REFUND=-1, DEPOSIT_RETURN=-1)
     paid_in = _total(transactions, ISSUE=1, TOP_UP=1, PAYOUT=-1)
-    balances = sum(view.account(band_id).balance_minor for band_id in view.cards())
+    band_ids = view.known_cards()  # A wristband has no tap if its first top-up was torn and then completed.
+    paid_in += sum(completed_top_ups_minor(world, view, band_id) for band_id in band_ids)
+    balances = sum(view.account(band_id).balance_minor for band_id in band_ids)
     if paid_in - sold != balances:
         yield f"{paid_in} paid in minus {sold} sold differs from the total balance of {balances}"
     invalid = [txn for band_id in view.cards() for txn in view.account(band_id).uncounted]
@@ -319,7 +321,7 @@ def _summarise_state(device: SimDevice, overflowing: frozenset[bytes], compared:
 
 def _sample_wristbands(view: WristbandsView) -> list[bytes]:
     """Sample the wristbands. This suffices because balances derive from state that is compared in full."""
-    band_ids = sorted(view.cards())
+    band_ids = sorted(view.known_cards())
     return band_ids[:: 1 + len(band_ids) // BALANCE_SAMPLE_SIZE]
 
 

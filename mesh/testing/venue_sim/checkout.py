@@ -247,6 +247,8 @@ class SimCheckout:
     def _on_step(self, before: TapState, event: events.Event) -> None:
         if isinstance(event, events.IntentDurable):
             self._record_partial_payment(event.opened.intent)
+        if isinstance(event, events.Served) and (top_up := before.open_question) is not None:
+            self._process.world.truth.kept_top_ups[top_up.tap_id] = top_up
         step = f"{type(before.phase).__name__} {type(event).__name__}"
         self._process.world.trace.note(self._clock.now_us, self._process.name, step, self.machine.tap_id)
         if isinstance(event, events.Arm | events.VoidLast):

@@ -30,6 +30,8 @@ class GroundTruth:
 
     paid: dict[bytes, ObservedPayment] = field(default_factory=dict)
     """Approved payments, by tap id."""
+    kept_top_ups: dict[bytes, Intent] = field(default_factory=dict)
+    """Torn top-ups whose money staff said that they kept, by tap id."""
     consumed: dict[bytes, bytes] = field(default_factory=dict)
     """The first tap id to spend each wristband record, keyed by a hash of wristband id and record."""
     double_spent: dict[tuple[bytes, bytes], bytes] = field(default_factory=dict)
