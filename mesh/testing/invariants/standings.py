@@ -5,6 +5,7 @@ from typing import Final
 
 from mesh.payments.entries.standings import Standing
 from mesh.payments.views.device_views import DeviceViews
+from mesh.testing.venue_sim.merged_logs import view_of_stored_entries
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.standings_oracle import ChipRecord, is_outdated
 from mesh.testing.venue_sim.world import World
@@ -24,7 +25,15 @@ def check_standings(world: World) -> Iterator[str]:
     updates = oracle.bar_with_updates_only(ledger, world.make_rng("order of updates"))
     band_ids = oracle.wristbands()
     band_ids = band_ids[:: 1 + len(band_ids) // SAMPLE_SIZE]
-    yield from oracle.compare(updates, processes[0].cards, band_ids)
+    logs = processes[0].cards
+    if overflowing := world.overflowing_logs():
+        # Excess branches are not replicated, so the ledger and this device may each have taps that the other lacks.
+        stored = view_of_stored_entries(ledger, world.authority.root)
+        for band_id in band_ids:
+            is_affected = overflowing & (logs.writers(band_id) | stored.writers(band_id))
+            yield from oracle.compare(updates, logs, [band_id], stored if is_affected else None)
+    else:
+        yield from oracle.compare(updates, logs, band_ids)
     yield from _check_honest_guests(world, updates, processes[0])
     expected = {band_id: _restrictions(updates, band_id) for band_id in band_ids}
     for process in processes:

@@ -63,7 +63,7 @@ class MergedLogs:
 
     def with_trust_of(self, ledger: VenueLedger) -> WristbandsView:
         """Return a view of all money logs, with only those control entries and forks that the ledger knows."""
-        views, trust = DeviceViews(self._root), ledger.standings.trust
+        views = DeviceViews(self._root)
         at_ledger = defaultdict[tuple[bytes, int], set[bytes]](set)
         for chain in ledger.chains():
             for seq, entry in enumerate(chain.entries):
@@ -78,10 +78,26 @@ class MergedLogs:
             # An entry that competes with the ledger's would show a fork, of which the ledger knows nothing.
             if all(entry in at_ledger.get((log_id, seq), {entry}) for seq, entry in positions):
                 _fold(views, batch, self._geneses[log_id])
-        for log_id in views.cards.log_ids().values():
-            if trust.author(log_id) is not None and (from_seq := trust.contested_from(log_id)) is not None:
-                views.cards.contest(log_id, from_seq)
+        _contest_as(ledger, views.cards)
         return views.cards
+
+
+def view_of_stored_entries(ledger: VenueLedger, root: VenueRoot) -> WristbandsView:
+    """Return the view of a bar that has exactly the ledger's entries."""
+    views = DeviceViews(root)
+    for chain in ledger.chains():
+        if _can_affect_wristbands(genesis := parse_genesis(chain.entries[0], root)):
+            for batch in split_chain(chain.log_id, chain.entries):
+                _fold(views, batch, genesis)
+    _contest_as(ledger, views.cards)
+    return views.cards
+
+
+def _contest_as(ledger: VenueLedger, view: WristbandsView) -> None:
+    trust = ledger.standings.trust
+    for log_id in view.log_ids().values():
+        if trust.author(log_id) is not None and (from_seq := trust.contested_from(log_id)) is not None:
+            view.contest(log_id, from_seq)
 
 
 def split_chain(log_id: bytes, entries: Iterable[bytes]) -> Iterator[EntryBatch]:

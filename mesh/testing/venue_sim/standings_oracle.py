@@ -134,8 +134,13 @@ class StandingsOracle:
                 views.revoke(statement)
         return views
 
-    def compare(self, updates: DeviceViews, logs: WristbandsView, cards: Iterable[bytes]) -> Iterator[str]:
-        """Yield each record on which a bar with only the `updates` disagrees with one that has the ledger's `logs`."""
+    def compare(
+        self, updates: DeviceViews, logs: WristbandsView, cards: Iterable[bytes], stored: WristbandsView | None = None
+    ) -> Iterator[str]:
+        """Yield each record on which a bar with only the `updates` disagrees with one that has the ledger's `logs`.
+
+        Pass `stored` if the ledger has other branches of a log than `logs`. It then says which records are spent.
+        """
         for card in cards:
             is_list_full = any(len(one.spent) == STANDING_SPENT_MAX for one in updates.standings.of(card))
             for chip in self.records_of(card):
@@ -145,7 +150,7 @@ class StandingsOracle:
                         yield f"the updates still call {chip} outdated, but a bar with all logs accepts it"
                 elif expected.status is WristbandStatus.HELD or expected.replaced_by is not None:
                     yield f"the updates accept {chip}, which is blocked or replaced"
-                elif expected.consumed_by is not None and not is_list_full:
+                elif not is_list_full and (expected if stored is None else chip.standing_in(stored)).consumed_by:
                     yield f"the updates accept {chip}, which has been spent"
 
     def wristbands(self) -> list[bytes]:
