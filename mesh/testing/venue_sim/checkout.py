@@ -248,7 +248,7 @@ class SimCheckout:
         if isinstance(event, events.IntentDurable):
             self._record_partial_payment(event.opened.intent)
         if isinstance(event, events.Served) and (top_up := before.open_question) is not None:
-            self._process.world.truth.kept_top_ups[top_up.tap_id] = top_up
+            self._process.world.on_top_up_kept(top_up)
         step = f"{type(before.phase).__name__} {type(event).__name__}"
         self._process.world.trace.note(self._clock.now_us, self._process.name, step, self.machine.tap_id)
         if isinstance(event, events.Arm | events.VoidLast):

@@ -65,6 +65,10 @@ class ProcessEnvironment(Protocol):
 
     def on_batch_sent(self, device: str, to: str, log_id: bytes, last_seq: int, count: int) -> None: ...
 
+    def on_top_up_kept(self, intent: Intent) -> None:
+        """Staff have said that they kept the money for a torn top-up."""
+        ...
+
     def on_partial_payment(self, intent: Intent) -> None:
         """Record that a wristband is about to pay, or be refunded, part of an order."""
         ...

@@ -284,6 +284,9 @@ class World:
     def on_declined_by_update(self) -> None:
         self.standings_oracle.counts["declined"] += 1
 
+    def on_top_up_kept(self, intent: Intent) -> None:
+        self.truth.kept_top_ups[intent.tap_id] = intent
+
     def on_partial_payment(self, intent: Intent) -> None:
         self.truth.partial_payments[intent.tap_id] = intent
 
