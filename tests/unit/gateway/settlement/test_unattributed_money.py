@@ -48,7 +48,7 @@ def owed(event):
 def credit_on_receipt(event, amount):
     guest = parse_party(f"wristband:{wristband_number(event.guest.card)}")
     with event.holdings() as holdings:
-        plan = plan_correction(holdings, amount, parse_party("till:Bar A"), guest, "receipt 7")
+        plan = plan_correction(holdings, amount, parse_party("till:Bar A"), guest, "receipt 7", replaces="Bar A")
     event.office.append(*plan.entries[0])
 
 
