@@ -19,7 +19,7 @@ from tests.simulators.people.money.scenes import after, play
 from tests.simulators.people.station import complete
 
 BLOCKED = "top_up=50 lose_wristband report_loss"
-REPLACED_WITHOUT_PIN = "top_up=50 partition@B lose_wristband report_loss ask_at_till@B"
+REPLACED_WITHOUT_PIN = "top_up=50 partition@B report_loss swap_wristband@B"
 
 
 def first_card(festival):
@@ -106,7 +106,7 @@ def test_without_a_block_only_the_owners_claim_stops_a_finders(by_owner, transfe
         assert len(festival.bank.transfers) == transfers
 
 
-@pytest.mark.parametrize("again", ["", "lose_wristband ask_at_till@B"], ids=["once", "twice"])
+@pytest.mark.parametrize("again", ["", "swap_wristband@B"], ids=["once", "twice"])
 def test_replacement_without_the_pin_inherits_the_block(again):
     with after(f"{REPLACED_WITHOUT_PIN} {again} connect_all") as festival:
         chip = festival.people[0, ""].chips[-1]

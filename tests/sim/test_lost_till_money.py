@@ -1,12 +1,14 @@
 """What is paid when a till dies with a replacement or a payout, and when a register is stolen."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from gateway.office.text.payouts import describe_hold
 from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind
+from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.closing.plan import plan_closing
 from mesh.office.payouts import holds
 from mesh.office.payouts.doubted_claims import OWNERS_DAYS
@@ -15,6 +17,7 @@ from mesh.office.payouts.planning import event_config, plan_run
 from mesh.office.payouts.selection import Decision
 from mesh.office.payouts.unpaid import find_undecided
 from mesh.payments.entries.takings import CashAndCard
+from mesh.payments.views.adjusting.unposted import Verdict
 from tests.simulators.people.money import closing, payouts
 from tests.simulators.people.money.scenes import after, play
 
@@ -179,21 +182,33 @@ def test_reservation_is_released_unless_the_count_lacks_it(received, chosen, eur
         assert list(find_undecided(event.office, event.claims).values()) == ([] if euros else [300_00])
 
 
-@pytest.mark.parametrize("story", ["pay_out@B!x", "lose_wristband ask_at_till@B!x"])
-def test_unseen_top_up_that_hides_part_of_the_shortage_releases_nothing(story):
-    with after(f"top_up=100 Bob.top_up=100 {story} Bob.top_up@B=70 lose@B buy=5 write_off#1") as event:
+@pytest.mark.parametrize(
+    ("story", "received"),
+    [
+        pytest.param("Bob.top_up=10 pay_out@B!x Bob.top_up@B=70 lose@B", 80, id="payout"),
+        pytest.param(
+            "Bob.top_up=10 lose_wristband ask_at_till@B!x Bob.top_up@B=70 lose@B buy=5", 180, id="replacement"
+        ),
+    ],
+)
+def test_unseen_top_up_that_hides_part_of_the_shortage_releases_nothing(story, received):
+    with after(f"top_up=100 {story} write_off#1") as event:
         close(event)
-        enter_totals(event, 170 if "pay_out" in story else 270)
+        assert sum(deal.taken_in_cash for deal in event.truth.deals()) == 100 * received
+        enter_totals(event, received)
         assert [row.chosen for row in settle(event).outcomes] == ["open"]
 
 
 def test_released_replacement_is_held_if_its_rejected_credit_is_accepted_later():
     with after("top_up=30 Bob.top_up lose_wristband ask_at_till@B!x Bob.top_up@B=20 lose@B revoke buy=5") as event:
         assert [row.chosen for row in close(event).outcomes] == ["reject", "release"]
-        play(event, "decide_truthfully")
+        new = event.number(event.people[0, ""].chips[-1].wristband)
+        event.adjust("accept", partial(plan_missing_taps, wristband=new, verdict=Verdict.ACCEPT))
         enter_totals(event, 60)
         claim_all(event)
-        assert paid_euros(event) == 35
+        (held,) = plan_run(event.office, event.claims).held
+        assert (held.amount_minor, held.reasons) == (30_00, (ClaimHold.POSSIBLE_REPLACEMENT,))
+        assert paid_euros(event) == 30 + 10  # The purchase was declined, and no device has read Bob's second top-up.
 
 
 def test_two_reserved_payouts_are_not_released_while_both_are_missing():

@@ -34,7 +34,7 @@ STORIES = {
     "block": (f"{STOPPED} {BLOCKED} thief.buy@B=20", 60, {}),
     "replacement": (f"{STOPPED} {REPLACED} thief.buy@B=20", 60, {}),
     "both": (f"{STOPPED} {BLOCKED} thief.buy@B=20 ask_at_till thief.buy@B=5", 60, {}),
-    "inherited block": (f"{STOPPED} partition@A {BLOCKED} ask_at_till buy@B=20", 60, {}),
+    "inherited block": (f"{STOPPED} partition@A report_loss swap_wristband buy@B=20", 60, {}),
     "cash": (f"{STOPPED} {BLOCKED} thief.pay_out@B", 30, {Risk.UNREIMBURSED: 30}),
     "cash after a replacement": (f"{STOPPED} {REPLACED} thief.pay_out@B", 30, {Risk.UNREIMBURSED: 30}),
     "then a right clock": (f"{STOPPED} partition@C {BLOCKED} thief.buy@B=20 thief.buy@C=5", 60, {}),

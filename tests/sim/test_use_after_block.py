@@ -47,7 +47,7 @@ STORIES = {
     "voided": (f"{OWN} buy@B=25 void_sale@B", 60, 0, 0),
     "unblocked": (f"{LOST} thief.buy@B=20 hand_in", 40, 0, 0),
     "blocked again": (f"{LOST} thief.buy@B=20 hand_in lose_wristband report_loss", 40, 0, 0),
-    "inherited block": (f"{LOST} ask_at_till@B buy@B=20", 60, 20, 0),
+    "inherited block": (f"{OWN} swap_wristband@B buy@B=20", 60, 20, 0),
     "clone before the block": ("top_up=60 partition@B partition@C copy thief.buy@C=25 report_loss buy@B=5", 55, 25, 5),
     "torn top-up before the loss": (
         "top_up=60 top_up=30#4!bc partition@B lose_wristband report_loss thief.buy@B=10 connect_all ask_at_till",

@@ -27,6 +27,7 @@ from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from mesh.payments.views.payable import Hold
+from mesh.payments.views.replacement_holds import replacement_holds
 from mesh.payments.views.tickets.duplicates import held_duplicates
 from mesh.payments.views.wristbands.cases import find_cases
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossReason
@@ -106,12 +107,12 @@ def check_readers(festival: Festival, person: Person) -> None:
     least = min(on_chip, owed + sum(min(0, one.amount) for one in uncounted))
     if Hold.PAYOUT_IN_DOUBT in payable.holds:  # A revoked manager's word stops the office, but no reader.
         most = on_chip
+    card = festival.counters.cards[chip.wristband]
+    awaiting_charge = replacement_holds(festival.office.views, card).from_purchases_minor
     for reader in (one for one in venue.readers if not one.zone):
         if isinstance(screen := reader.preview(chip), Balance):
             shown, shortfall = screen.balance_minor, screen.account.shortfall_minor
-            unpaid = sum(
-                one.open_minor for one in held_duplicates(reader.views.tickets, festival.counters.cards[chip.wristband])
-            )
+            unpaid = awaiting_charge + sum(one.open_minor for one in held_duplicates(reader.views.tickets, card))
             exact = max(0, min(on_chip, owed) - unpaid)
             stale = Excuse.STALE_READER.within(Bounds(max(0, least - unpaid) - exact, max(0, most - unpaid) - exact))
             message = (

@@ -8,7 +8,6 @@ from mesh.core.kinds import Kind
 from mesh.office.adjustments.expiry import plan_restoration
 from mesh.office.closing.held_balances import stand_in_outcomes
 from mesh.office.closing.outcome import Answers
-from mesh.office.lost_till_money import possible_replacements
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import event_config, plan_run
 from mesh.office.payouts.selection import ClaimStatus, classify_claims
@@ -160,17 +159,10 @@ def _follow_up_claims(festival: Festival) -> None:
             festival.adjust("adjust restore", partial(plan_restoration, wristband=wristband_number(held.wristband)))
     # Only once there is a balance does the office ask whether the claim for a lost wristband is its owner's.
     for held in plan_run(festival.office, festival.claims).held:
-        if ClaimHold.POSSIBLE_REPLACEMENT in held.reasons and _is_credited_anew(festival, held.wristband):
+        if ClaimHold.POSSIBLE_REPLACEMENT in held.reasons and treasurer.is_credited_anew(festival, held.wristband):
             payouts.dismiss_claims(festival, held.wristband)
         elif {ClaimHold.LOST_WRISTBAND, ClaimHold.POSSIBLE_REPLACEMENT}.intersection(held.reasons):
             payouts.reject_claims(festival, held.wristband)
-
-
-def _is_credited_anew(festival: Festival, card: bytes) -> bool:
-    """The organiser looks into a held claim, and learns whether a lost till's first credit replaced this wristband."""
-    cards = festival.counters.cards
-    replacements = {cards[band.replaced_by] for band in cards if cards[band] == card and band.replaced_by}
-    return any(credit.card in replacements for credit in possible_replacements(festival.office.views))
 
 
 def _claim(festival: Festival, person: Person, band: Wristband) -> None:

@@ -195,7 +195,16 @@ def replace_again(festival: Festival, step: Step) -> None:
         _reissue(festival, step, replaced[-1])
 
 
-def _reissue(festival: Festival, step: Step, band: Wristband, suffix: str = "") -> None:
+@action
+def swap_wristband(festival: Festival, step: Step) -> None:
+    """Show a working wristband and have it replaced. Its chip is the proof, so no manager vouches for the owner."""
+    if (person := festival.person(step)).chips:
+        chip = person.chips[-1]
+        if isinstance(screen := festival.counters.look(festival.till(step), person, chip), Balance):
+            _reissue(festival, step, chip.wristband, last=screen)
+
+
+def _reissue(festival: Festival, step: Step, band: Wristband, suffix: str = "", last: Balance | None = None) -> None:
     """The guest keeps the new wristband even if the write was torn."""
     person, till = festival.person(step), festival.till(step)
     is_overridden = not festival.venue.reaches_ledger(till) and _has_manager(step)
@@ -205,7 +214,7 @@ def _reissue(festival: Festival, step: Step, band: Wristband, suffix: str = "") 
         suffix += f" override {festival.replacement_pins[band]}"
     else:
         suffix += f" code {access_code(derive_access_key(MAC_KEY), festival.counters.cards[band])}"
-    if order := type_command(festival, till, f"reissue {festival.number(band)}{suffix}", None):
+    if order := type_command(festival, till, f"reissue {festival.number(band)}{suffix}", last):
         festival.story.append(f"{till.name} types 'reissue {band.name}{suffix}'")
         if order.card:  # The screen asks for the replacement by its number.
             named = [chip for chip in person.chips if festival.counters.cards[chip.wristband] == order.card]

@@ -12,13 +12,15 @@ from tests.simulators.people.truth import euros
 
 @action
 def confirm_outcomes(festival: Festival, step: Step) -> None:
-    """Sign the closing's preview as it is. Only the treasurer can say whether a dead till made a reserved payout."""
+    """Sign the closing's preview as it is. Only the treasurer can say whether a dead till made a reserved tap."""
     changes = {}
     for row in _sign_preview(festival, {}).outcomes:
         if "paid" in row.options:
             is_paid = treasurer.confirm_lost_payout(festival, row.card)
             if row.chosen == OPEN:
                 changes[row.id] = "paid" if is_paid else "release"
+        elif "replaced" in row.options and row.chosen == OPEN:
+            changes[row.id] = "replaced" if treasurer.is_credited_anew(festival, row.card) else "release"
     if changes:
         _sign_preview(festival, changes)
 

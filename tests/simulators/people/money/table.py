@@ -168,8 +168,8 @@ HURRIED: Final = {
 HURRIED_AFTER: Final = ("confirm_outcomes sign export", "confirm_outcomes find", "confirm_outcomes expire")
 SCRIPTED: Final = ("decide_truthfully", "invent_torn_return", "stop_clock_unobserved")
 """Only for fixed stories. The first reads the truth, and the others are detected only in some histories."""
-BLOCKS: Final = ("report_loss", "hand_in", "claim_as_finder", "try_every_way")
-"""Only in stories and in `RARE`: nothing protects a lost wristband that is not reported."""
+BLOCKS: Final = ("report_loss", "hand_in", "claim_as_finder", "try_every_way", "swap_wristband")
+"""Only in stories, `RARE` and `MIXED`: nothing protects a lost wristband that is not reported."""
 
 RARE: Final = {
     14: "top_up@A#1 void_top_up@A",
@@ -293,6 +293,7 @@ MIXED: Final = (
         "buy_cups lose_wristband report_loss refund_purchase try_every_way ask_at_till",
         "partition@A lose_wristband report_loss thief.buy@A connect_all ask_at_till",
         "partition@A lose_wristband report_loss ask_at_till@A connect_all buy",
+        "partition@A report_loss swap_wristband@A connect_all buy",
         "lose_wristband report_loss try_every_way hand_in buy",
     ),
 )

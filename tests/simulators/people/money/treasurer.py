@@ -8,6 +8,7 @@ from mesh.core.kinds import Kind
 from mesh.office.adjustments.plan import make_plan
 from mesh.office.closing.cups_after_cutoff import cup_outcomes
 from mesh.office.closing.outcome import Answers
+from mesh.office.lost_till_money import possible_replacements
 from mesh.office.traders.accounts import Accounts
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook
@@ -60,6 +61,13 @@ def confirm_lost_payout(festival: Festival, card: bytes) -> bool:
     if payouts:
         payouts[0].seen.append(festival.venue.knowledge.add(festival.venue.office.name))
     return bool(payouts)
+
+
+def is_credited_anew(festival: Festival, card: bytes) -> bool:
+    """Return True if a lost till's first credit replaced this wristband, so that its drawer has no money for it."""
+    cards = festival.counters.cards
+    replacements = {cards[band.replaced_by] for band in cards if cards[band] == card and band.replaced_by}
+    return any(credit.card in replacements for credit in possible_replacements(festival.office.views))
 
 
 def _enter_lost_tills(festival: Festival) -> None:
