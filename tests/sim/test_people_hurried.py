@@ -76,6 +76,10 @@ STORIES = {
         f"Bob.order_credit {TICKET} partition load lose buy write_off decide_truthfully Bob.cancel_credit"
     ),
     "rejected_replacement_costs_nothing": "top_up@B partition lose_wristband ask_at_till#7!dc lose revoke find",
+    "reserved_replacement_is_paid_once": "top_up=300 lose_wristband ask_at_till@B!x lose@B buy=5 write_off#1",
+    "cancelled_replacement_beside_an_equal_top_up_is_released": (
+        "top_up=20 lose_wristband ask_at_till@B!cx Bob.top_up@B=20 lose@B Bob.buy=1 write_off#1"
+    ),
     "reservation_is_released": "top_up=300 pay_out@B!cx lose@B revoke",
     "dead_tills_payout_is_not_paid_again": "top_up=300 pay_out@B!x lose@B",
     "open_reservation_hides_no_cost": "top_up=300 steal@C forge=30 revoke pay_out@B!x lose@B",
