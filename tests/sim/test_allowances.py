@@ -11,6 +11,8 @@ from reader.payments.handler import Pay
 from reader.payments.refunds import plan_refund
 from reader.tap.commands import NewOrder
 from reader.tap.events import Arm, Green, Remainder
+from tests.simulators.people.money import crew
+from tests.simulators.people.money.excuses import Excuse
 from tests.simulators.people.money.scenes import after
 from tests.simulators.people.money.search import parse_history, run_history
 from tests.simulators.people.truth import Flow
@@ -124,9 +126,14 @@ def test_partial_payout_explains_the_rest(story, remainder):
         assert festival.counters.tap(till, guest, guest.chips[0]).remainder == remainder
 
 
-def test_lost_allowance_is_paid_out_unless_the_manager_deducts_it():
-    """No log tells it from a top-up. The closing warns of that, and the check does not excuse ignoring the warning."""
+def test_lost_allowance_is_paid_out_unless_the_manager_deducts_it(monkeypatch):
+    """No log tells it from a top-up. The check excuses the hurried manager, but none who knows of the allowance."""
     story = f"{OWN_TILLS} {CREW} partition@B give_allowance@B=20 lose@B buy write_off"
-    assert "turned EUR 20.00 of an allowance into money" in str(run_history(parse_history(f"{story} hurried")))
+    hurried = run_history(parse_history(f"{story} hurried"))
+    assert not hurried.violations and "signs [[3000]]" in str(hurried), f"\n{hurried}"
+    assert hurried.excused[Excuse.UNKNOWN_OPERATION] == 20_00
+    with monkeypatch.context() as patch:
+        patch.setattr(crew, "deduct_lost_allowances", lambda festival, guest: None)
+        assert "turned EUR 20.00 of an allowance into money" in str(run_history(parse_history(story)))
     informed = run_history(parse_history(story))
     assert not informed.violations, f"\n{informed}"
