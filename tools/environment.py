@@ -39,7 +39,8 @@ def digest(*parts: bytes) -> str:
 def libraries_stamp(tree: Path) -> str:
     """Hash the lock files, the interpreter and the tree's path, which installed scripts embed."""
     locks = [(tree / name).read_bytes() for name in (BUILD_LOCK, LIBRARIES_LOCK)]
-    interpreter = f"{sys.version} {sys.base_prefix} {tree}"
+    # A version manager may reach the same interpreter through a link.
+    interpreter = f"{sys.version} {Path(sys.base_prefix).resolve()} {tree}"
     return digest(*locks, interpreter.encode())
 
 
