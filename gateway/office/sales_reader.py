@@ -149,11 +149,16 @@ def survey_stock(venue: Path) -> StockSurvey:
     now_ms = unix_ms()
     with open_night(venue / MANAGER_DIRECTORY) as (holdings, reporter):
         views = holdings.views
+        index = _cached_index(venue, holdings, reporter)
+        places = StockPlaces(views.stock, views.venue.bars(), views.catalogue)
+        # The first count of a product that was never delivered still shows what has been sold of it.
+        sold = index.quantities_sold(places.key)
+        undelivered = {key: StockLevel(0, quantity) for key, quantity in sold.items() if key not in places.taken_over}
         return StockSurvey(
             time_ms=now_ms,
             marks=mark_devices(holdings, now_ms, reporter.clock_offsets_ms),
             deliveries=views.stock.deliveries(),
-            levels=stock_levels(holdings, _cached_index(venue, holdings, reporter), SalesSinceCounts(views.root)),
+            levels=undelivered | stock_levels(holdings, index, SalesSinceCounts(views.root)),
             unheard=[register.name for register in find_unheard(reporter.report())],
         )
 

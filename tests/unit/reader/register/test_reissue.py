@@ -31,7 +31,7 @@ from tests.support.manager_pin import PIN, STORED_PIN
 from tests.support.rules import config_log
 from tests.support.wording import Effect
 
-BY_PIN = {"is_overridden": True, "lacks_proof": True}
+BY_PIN = {"is_overridden": True, "lacks_proof": True, "is_owner_confirmed": True}
 
 
 class Scene:
