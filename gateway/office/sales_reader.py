@@ -144,6 +144,12 @@ def count_sales(venue: Path, key: Callable[[str, str, int], StockKey]) -> Mappin
         return _cached_index(venue, holdings, reporter).quantities_sold(key)
 
 
+def read_stock_levels(venue: Path) -> dict[StockKey, StockLevel]:
+    """Return the level of each stock that has a delivery or a count."""
+    with open_night(venue / MANAGER_DIRECTORY) as (holdings, reporter):
+        return stock_levels(holdings, _cached_index(venue, holdings, reporter), SalesSinceCounts(holdings.views.root))
+
+
 def survey_stock(venue: Path) -> StockSurvey:
     """Return what the office knows now. Call it before an action interrupts the office's sync."""
     now_ms = unix_ms()

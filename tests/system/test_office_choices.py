@@ -120,6 +120,7 @@ def test_sold_out_stops_new_orders_only_and_names_the_registers_that_lack_it(eve
 
         eventually(lambda: "New Lager -1 5 +6" in (text := count("New")) and "WARNING" not in text)
         assert "sales may be missing from Off." in count("Off")
+    assert "No deliveries have been recorded" in run(TAPMESH, "stock", "show", "--venue", event.office).stdout
 
     event.run("catalogue", "publish", event.office.with_name("list.csv"))
     stop(new.program)

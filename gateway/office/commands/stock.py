@@ -7,7 +7,7 @@ import click
 import trio
 
 from gateway.office.commands.publish import network_options, try_publish
-from gateway.office.sales_reader import survey_stock
+from gateway.office.sales_reader import read_stock_levels, survey_stock
 from gateway.office.text.lists import (
     count_rows,
     describe_delivery,
@@ -109,7 +109,7 @@ def show(venue: Path) -> None:
 
     For the remaining stock, use 'tapmesh settlement stock'.
     """
-    levels = stock_rows(trio.run(load_office, venue).views, survey_stock(venue).levels)
+    levels = stock_rows(trio.run(load_office, venue).views, read_stock_levels(venue))
     rows = sorted((bar, product, str(level.delivered)) for bar, product, level in levels)
     if not rows:
         echo("No deliveries have been recorded. See 'tapmesh stock deliver --help'")
