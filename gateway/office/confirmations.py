@@ -20,10 +20,9 @@ CONFIRMATIONS_FILE: Final = "confirmed-lists.json"
 def list_versions(views: DeviceViews) -> dict[str, str]:
     """Return an identifier of the current version of everything that has been published, by its label."""
     prices, staff, config = views.catalogue.current(), views.staff.current(), views.venue.document()
-    records = [one.encode() for one in views.stock.deliveries()] + [
-        one.encode() for one in views.stock.counts.trusted()
-    ]
-    stock = b"".join(sorted(records))
+    deliveries = [delivery.encode() for delivery in views.stock.deliveries()]
+    counts = [count.encode() for count in views.stock.counts.trusted()]
+    stock = b"".join(sorted(deliveries + counts))
     digests = {
         "Prices": prices and prices.digest,
         "Staff": staff and staff.digest,

@@ -53,11 +53,8 @@ def find_known_taps(holdings: Holdings, correction: ManagerAdjustment) -> dict[s
     search = TapSearch(holdings.views, entry_reader(holdings))
     found = search.find(own | untrusted_partners(cards, correction.card), with_posted=True)
     together = defaultdict[object, list[UnpostedTaps]](list)
-    for taps in found:  # A gap, a replacement and a torn void may each take two adjustments.
-        draft = taps.draft
-        together[draft.shared_subject if draft.gap in {None, UNFINISHED_TOP_UP} else (draft.card, draft.gap)].append(
-            taps
-        )
+    for taps in found:
+        together[taps.draft.decision_key].append(taps)
     money = event_config(holdings.views).currency.format
     known = {}
     for parts in together.values():

@@ -93,11 +93,6 @@ def _needs_no_other_device(taps: UnpostedTaps, lost: Container[int]) -> bool:
     return gap.first_seq == gap.last_seq and taps.device is not None and taps.device.serial in lost
 
 
-def _row_key(draft: ManagerAdjustment) -> object:
-    """A gap may take two adjustments, like an untrusted replacement or a torn void. Each pair is decided together."""
-    return draft.shared_subject if draft.gap in {None, UNFINISHED_TOP_UP} else (draft.card, draft.gap)
-
-
 class TapRows:
     def __init__(self, holdings: Holdings, answers: Answers, found: Sequence[UnpostedTaps]) -> None:
         self._holdings = holdings
@@ -105,10 +100,10 @@ class TapRows:
         self._money = event_config(holdings.views).currency.format
         grouped = defaultdict[object, list[UnpostedTaps]](list)
         for taps in found:
-            grouped[_row_key(taps.draft)].append(taps)
+            grouped[taps.draft.decision_key].append(taps)
         self.parts = list(grouped.values())
         placed = assign_nights(holdings, found)
-        self._changed_hands = {_row_key(taps.draft) for taps in placed if taps.doubt is Doubt.UNKNOWN_NIGHT}
+        self._changed_hands = {taps.draft.decision_key for taps in placed if taps.doubt is Doubt.UNKNOWN_NIGHT}
 
     def draft(self, parts: Sequence[UnpostedTaps], topic: str, standard: str, reason: str = "") -> Outcome:
         first = parts[0]
@@ -140,7 +135,7 @@ class TapRows:
             ways.append(CountAs.TICKET)
         for way in ways:
             options[way] = _Option(_COUNT_LABELS[way], count_as=way)
-        if _row_key(first.draft) in self._changed_hands:
+        if first.draft.decision_key in self._changed_hands:
             for night in first.nights:
                 options[f"night-{night}"] = _Option(f"Accept for night {night}", night=night)
         if first.suspects:
@@ -157,7 +152,7 @@ class TapRows:
         draft = parts[0].draft
         if option.count_as is not None:
             search = TapSearch(self._holdings.views, entry_reader(self._holdings), count_as=option.count_as)
-            parts = [taps for taps in search.find([draft.card]) if _row_key(taps.draft) == _row_key(draft)]
+            parts = [taps for taps in search.find([draft.card]) if taps.draft.decision_key == draft.decision_key]
         return [
             placed
             for taps in parts
@@ -179,7 +174,7 @@ class TapRows:
             amount = self._money(adjustment.top_ups_minor)
             if adjustment.may_be_replacement:
                 yield _("If that replaced a lost wristband, {amount} may be paid twice.").format(amount=amount)
-        if _row_key(first.draft) in self._changed_hands:
+        if first.draft.decision_key in self._changed_hands:
             yield _("The night is a guess, and decides which trader is paid.")
         if earlier := lapsed_gap_decision(self._holdings.views.cards.account(first.draft.card), first.draft):
             if any(earlier.amounts):

@@ -141,6 +141,11 @@ class ManagerAdjustment:
         return with_prefix(self.subject, VOIDED_DEPOSITS) if self.gap == UNFINISHED_TOP_UP else self.subject
 
     @property
+    def decision_key(self) -> object:
+        """Equal for the two adjustments of a gap, an untrusted replacement or a torn void, which are decided as one."""
+        return self.shared_subject if self.gap in {None, UNFINISHED_TOP_UP} else (self.card, self.gap)
+
+    @property
     def repaid_deposits_minor(self) -> int:
         """What a trader pays back for returns whose cups are missing."""
         return -self.trader_minor if self.subject.startswith(REPAID_DEPOSITS) else 0
