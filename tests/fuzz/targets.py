@@ -615,7 +615,7 @@ PLAIN: Final = {
         (Delivery({("Bar A", 1): 24, ("Bar A", 300): 1, ("K\u00e4sebar", 1): -24}, 2).encode(),),
         bytes_max=512,
     ),
-    "stock_count": Target(
+    "stock count": Target(
         _read_stock_count,
         (StockCount(9, {("Main", 1): 70}, {"One": "Main"}, {7: DeviceMark(9, bytes(16), 3, 8)}, frozenset()).encode(),),
         bytes_max=512,
