@@ -148,6 +148,11 @@ def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueT
     if presented.settlement.has_other_history or may_show_forged_money:
         advice = _("Use a new wristband instead: this one shows more than its account has.")
         return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, advice, _("One moment, please."))
+    # Anybody in the queue may tap next. Even an empty wristband may be a guest's who has come to top it up.
+    if presented.record is not None and not presented.settlement.inherits_from(old_card):
+        advice = _("Start the replacement again, with a new wristband: this one is already in use.")
+        attendee, status = _("This wristband is already in use. It was not changed."), _("Nothing was changed.")
+        return TapRefusal(DeclineReason.ISSUED_ALREADY, advice, attendee, charge_status=status)
 
     old_status = presented.replaced
     if not _needs_approval(tap, old_status):

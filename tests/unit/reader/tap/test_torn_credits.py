@@ -12,6 +12,7 @@ from reader.payments.abilities import Abilities
 from reader.tap.events import Arm, TapNotice
 from reader.tap.phases import Idle
 from reader.wristbands.authorisation import DeclineReason
+from reader.wristbands.offline_limits import SettlementStatus
 from tests.support.register.checkout import EUR, greens, notices, reds
 from tests.support.register.tap_scenarios import balance, declined, scenario
 
@@ -41,6 +42,7 @@ def test_cancelled_reissue_has_moved_the_balance(world, bar):
 @scenario
 def test_wristband_that_missed_a_cancelled_reissue_gets_it_once_on_its_return(world, bar):
     lost, new = world.chip(2000), world.chip(300)
+    bar.backing = SettlementStatus(inherits_from=lambda old: old == lost.card)
     reissue(world, bar, lost, 2000)
     bar.hold(new, torn_after=10)
     assert notices(bar.cancel()) == [TapNotice.COUNTS_AS_PAID]

@@ -15,6 +15,7 @@ from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.formats.online_check import CheckVerdict
 from mesh.payments.views.payable import Hold, assess_payable
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.reissues import record_after_reissue
 from reader.card import record_of
 from reader.display.panels import transient_panel
 from reader.orders.intent import Basket
@@ -211,3 +212,24 @@ def test_torn_replacement_that_is_topped_up_as_blank_looks_like_a_copy_and_loses
     assert records == [(1, 500), (1, 2000)] and len(till.view.account(new.card).conflicts) == 1
     other.is_online = True
     assert other.reissue(new, site.world.chip(0)) == 2500
+
+
+@pytest.mark.parametrize("is_online", [True, False])
+@pytest.mark.parametrize(("operation", "own_minor"), [(Operation.TOP_UP, 500), (Operation.ISSUE, 0)])
+def test_next_guest_in_the_queue_does_not_get_the_balance(site, till, operation, own_minor, is_online):
+    lost, next_guest = site.top_up(till, 2000), site.world.chip(0)
+    till.perform(next_guest, operation, own_minor)
+    till.is_online, till.has_manager = is_online, True
+    assert not till.reissue(lost, next_guest)
+    assert reds(till.screens)[-1].refusal.reason is DeclineReason.ISSUED_ALREADY
+    assert till.view.account(next_guest.card).balance_minor == own_minor
+    assert till.reissue(lost, site.world.chip(0)) == 2000
+
+
+def test_rest_of_a_balance_moves_onto_the_guests_own_replacement(site, till):
+    lost, new = site.top_up(till, 2000), site.world.chip(0)
+    record, till.has_manager = till.view.taps(lost.card)[-1][1], True
+    assert till.perform(new, Operation.REISSUE, 1500, record) and till.pay(new, 300)
+    till.is_online = False
+    assert till.perform(new, Operation.REISSUE, 500, record_after_reissue(record)) == 500
+    assert till.view.account(new.card).balance_minor == till.presented(new).record.balance == 1700
