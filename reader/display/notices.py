@@ -252,6 +252,11 @@ ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("Your payment was refunded. Please visit a till to update your wristband."),
         light=Light.PLAIN,
     ),
+    TapNotice.REST_OWED: NoticeStyle(
+        _("Tap wristband {note} here without an order. Otherwise the office adds the {amount} to its account."),
+        _("REFUND OWED"),
+        _("Tap your wristband here to get this amount."),
+    ),
     TapNotice.TOP_UP_PAID: NoticeStyle(
         _("{amount} was paid by card: tap the wristband, or cancel and refund the card.")
     ),

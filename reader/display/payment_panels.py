@@ -3,7 +3,6 @@
 from dataclasses import replace
 from typing import Final
 
-from mesh.core.kinds import Operation
 from mesh.messages import _, sentences, with_full_stop
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.formats.currency import Currency
@@ -24,7 +23,7 @@ from reader.orders.operations import OPERATIONS, PAYS_GUEST, TOP_UPS
 from reader.orders.order import CheckoutOrder
 from reader.payments.abilities import Abilities
 from reader.payments.handler import PendingPayment
-from reader.payments.table import HANDLERS, payment_choices, takes_cards
+from reader.payments.table import HANDLERS, payment_choices
 from reader.payments.top_up_voids import CARD_REFUND_DUE
 from reader.payments.top_ups import ARM_AGAIN, CASH_OR_CARD, TAP_CONFIRMS
 from reader.payments.voucher import is_limited_to_goods
@@ -60,7 +59,7 @@ def open_order_panel(
     is_armed = isinstance(phase, Armed)
     is_declined = not is_armed and not basket.asks_method
     ways_to_pay = payment_choices(basket, abilities, is_armed=is_armed)
-    label = "" if order is None else _abandon_label(order, currency, abilities, has_choices=bool(ways_to_pay))
+    label = "" if order is None else _abandon_label(order, currency, has_choices=bool(ways_to_pay))
     cancel = () if is_started_refund(order) else (Choice.CANCEL,)
     ways_out = (Choice.ABANDON,) if label else cancel
     choices = (*ways_to_pay, *ways_out, *(new_orders if is_declined else ()))
@@ -83,7 +82,7 @@ def open_order_panel(
     )
 
 
-def _abandon_label(order: CheckoutOrder, currency: Currency, abilities: Abilities, *, has_choices: bool) -> str:
+def _abandon_label(order: CheckoutOrder, currency: Currency, *, has_choices: bool) -> str:
     """Name the way out of a started refund. Empty if it needs none: handing over cash or a voucher cannot fail."""
     if has_choices and order.required_method in {PaymentMethod.CASH, PaymentMethod.VOUCHER}:
         return ""
@@ -93,10 +92,10 @@ def _abandon_label(order: CheckoutOrder, currency: Currency, abilities: Abilitie
             return _("Credit {amount} to account").format(amount=due)
         case WayOut.TAKE_BACK:
             return _("Cancel, take back {amount}").format(amount=payments_total_text(order.payments, currency))
-        case WayOut.OTHER_METHOD if (
-            abilities.takes_cash or takes_cards(abilities) or abilities.can_tap(Operation.REFUND)
-        ):
+        case WayOut.OTHER_METHOD:
             return _("Refund {amount} another way").format(amount=due)
+        case WayOut.OWE:
+            return _("Refund {amount} later").format(amount=due)
         case _:
             return ""
 

@@ -76,6 +76,7 @@ def notice_text(screen: Amber, currency: Currency, abilities: Abilities) -> str:
     payments = "" if order is None else payments_text(order.payments, currency)
     text = _template(screen).format(
         amount=amount,
+        note=screen.note,
         # Translators: these two verbs fill {pay} in "{amount} still to {pay}".
         pay=_("refund") if screen.operation in PAYS_GUEST else _("pay"),
         payments=payments and join("", (", ", payments)),

@@ -207,7 +207,7 @@ class Intent:
     amount_minor: int
     witness: bytes
     written: bytes
-    """The signed record to write, identical at every attempt."""
+    """The signed record to write, identical at every attempt. Empty if the intent :attr:`is_owed`."""
     slot: int
     document: bytes
     about: bytes = b""
@@ -237,6 +237,11 @@ class Intent:
         if order is not None:
             return encode([*fields, self.about, order])
         return encode([*fields, self.about] if self.about else fields)
+
+    @property
+    def is_owed(self) -> bool:
+        """True for the rest of a refund whose guest has left (:mod:`reader.tap.cancellation`). Nothing was written."""
+        return not self.written
 
     @property
     def is_refund(self) -> bool:
@@ -312,7 +317,8 @@ class Intent:
         return AbortedWrite(self.written[:RECORD_BYTES], change_minor)
 
     def abort_body(self) -> bytes:
-        return AbortBody(self.tap_id, record_hash(self.written)).encode()
+        named = self.tap_id if self.is_owed else self.written  # No record has the hash of a tap id.
+        return AbortBody(self.tap_id, record_hash(named)).encode()
 
 
 def _info(tap: Basket | Intent) -> OperationInfo:
@@ -395,7 +401,8 @@ def decode_intent(data: bytes) -> Intent:
             raise StorageError(_UNREADABLE)
     sizes = (len(tap_id), len(card), len(document))
     has_record_sizes = len(written) in {SIGNED_RECORD_BYTES, MAC_RECORD_BYTES} and len(witness) in {0, len(written)}
-    if sizes != (TAP_ID_BYTES, 8, 32) or not has_record_sizes:
+    is_owed = operation == Operation.REFUND and order is not None and not (witness or written)
+    if sizes != (TAP_ID_BYTES, 8, 32) or not (has_record_sizes or is_owed):
         raise StorageError("an unfinished tap in this device's store has fields of the wrong size")
     if not 0 <= operation <= max(Operation) or not 0 <= amount <= AMOUNT_MINOR_MAX or slot not in {0, 1}:
         raise StorageError("an unfinished tap in this device's store has fields out of range")

@@ -72,6 +72,8 @@ class CheckoutOrder:
     """Set if a bank card pays this top-up or issue. Such an order is never settled: it ends with its tap."""
     supervisor: int = 0
     """The supervisor who approved what the order gives away; 0 if none had to."""
+    rest_card: bytes = b""
+    """Refunds only: the id of an absent wristband whose part has been left to any method."""
 
     @property
     def total_minor(self) -> int:
@@ -163,12 +165,13 @@ class CheckoutOrder:
     def as_value(self) -> Value:
         """Return the CBOR value that is stored in intents and saved orders."""
         fields: list[Value] = [self.nonce, self.content.as_value(), self.about]
-        has_options = self.cash_increment != NO_ROUNDING or self.top_up is not None or self.supervisor
+        has_options = self.cash_increment != NO_ROUNDING or self.top_up is not None or self.supervisor or self.rest_card
         if not (self.payments or self.tap_attempts or self.refunds_due or has_options):
             return [*fields, str(self.summary)] if self.summary else fields
         payments: list[Value] = [list(map(_encode_payment, payments)) for payments in (self.payments, self.refunds_due)]
         options: list[Value] = [self.cash_increment, self.top_up] if has_options else []
         options += [self.supervisor] if self.supervisor else []
+        options += [self.rest_card] if self.rest_card else []
         return [*fields, str(self.summary), self.tap_attempts, *payments, *options]
 
 
@@ -233,6 +236,8 @@ def _with_options(order: CheckoutOrder, options: list[Value]) -> CheckoutOrder |
     match options:
         case []:
             return order
+        case [*others, bytes(rest_card)] if others and rest_card:
+            return _with_options(replace(order, rest_card=rest_card), others)
         case [int(increment), None] if increment > 0:
             return replace(order, cash_increment=increment)
         case [int(increment), None, int(supervisor)] if increment > 0 and supervisor > 0:

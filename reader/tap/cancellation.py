@@ -1,11 +1,16 @@
-"""Cancellation of a partially paid order or a started refund: rules 2 and 4 of :mod:`reader.tap.payment_flow`."""
+"""Cancellation of a partially paid order or a started refund: rules 2 and 4 of :mod:`reader.tap.payment_flow`.
+
+Suppose that a guest is due 8.00, has 6.00 on a wristband, and leaves before the tap for the other 2.00. Nothing can be
+taken back, and the ledger can only abort a whole tap. So the 2.00 are *owed*: they become an unfinished tap, which
+blocks nothing. The wristband gets them if it returns. Otherwise the office credits them, like any other torn refund.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
 from enum import Enum, auto
 
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
-from reader.orders.intent import Basket, Intent, next_basket
+from reader.orders.intent import Basket, Intent, OpenIntent, next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder
 from reader.payments import split
@@ -14,8 +19,10 @@ from reader.tap import events
 from reader.tap.events import Show, TapNotice
 from reader.tap.payment_flow import announce_aborted_order, await_rest, complete_sale, restore_order
 from reader.tap.phases import Aborting, AbortReason, Armed, Idle
+from reader.tap.recovery import is_at_rest
 from reader.tap.state import TapContext, TapState, Transition, abort, notify, order_notice
-from reader.wristbands.authorisation import PresentedWristband
+from reader.tap.torn_credits import owed_notice
+from reader.wristbands.authorisation import PresentedWristband, check_wristband
 
 
 class WayOut(Enum):
@@ -27,6 +34,8 @@ class WayOut(Enum):
     """Cancel the refund. Staff take back what they have returned, and the sale stays refundable."""
     OTHER_METHOD = auto()
     """Let staff choose its method, because a wristband has had another part, which cannot be taken back."""
+    OWE = auto()
+    """Owe the rest to a wristband, because no method can pay a guest who has left."""
 
 
 def way_out(order: CheckoutOrder | None) -> WayOut | None:
@@ -37,7 +46,7 @@ def way_out(order: CheckoutOrder | None) -> WayOut | None:
         return WayOut.CREDIT_ACCOUNT
     if not split.wristband_payments(order):
         return WayOut.TAKE_BACK
-    return WayOut.OTHER_METHOD if order.refunds_due else None
+    return WayOut.OTHER_METHOD if order.refunds_due else WayOut.OWE
 
 
 def can_cancel(order: CheckoutOrder | None, *, is_armed: bool) -> bool:
@@ -82,8 +91,45 @@ def abandon_refund(state: TapState, context: TapContext) -> Transition:
             return abort(state, Aborting(torn, AbortReason.REFUND_ABANDONED))
     if way is WayOut.TAKE_BACK:
         return _abort_order(replace(state, phase=Idle()), order, ())
-    state, effects = await_rest(state, replace(order, refunds_due=order.refunds_due[1:]), context)
+    if way is WayOut.OWE:
+        return _owe_rest(state, order)
+    skipped, *later = order.refunds_due
+    order = replace(order, refunds_due=tuple(later), rest_card=order.rest_card or skipped.card)
+    state, effects = await_rest(state, order, context)
     return state, (events.SaveOrder(state.partial), *effects)
+
+
+def _owe_rest(state: TapState, order: CheckoutOrder) -> Transition:
+    rest, card = next_basket(order), order.rest_card or split.wristband_payments(order)[-1].card
+    intent = Intent(
+        rest.tap_id,
+        card,
+        rest.operation,
+        rest.amount_minor,
+        witness=b"",
+        written=b"",
+        slot=0,
+        document=bytes(32),
+        order=order,
+    )
+    opened = OpenIntent(intent, committed=False)
+    state = replace(state, phase=Idle(), partial=None, open_intents=(*state.open_intents, opened))
+    return state, (events.OweRest(opened), Show(owed_notice(intent)))
+
+
+def resume_refund(state: TapState, read: events.WristbandRead, context: TapContext) -> Transition | None:
+    """Pay what a wristband is owed, between orders. Return None if it gets nothing here."""
+    presented = read.presented
+    owed = next((intent for intent in state.owed_intents if intent.card == presented.card), None)
+    if owed is None or owed.order is None or not is_at_rest(state) or state.cancelled_order is not None:
+        return None
+    if owed.tap_id in context.interrupted_credits(owed.card).credited:
+        return None  # A manager has put it into the account.
+    if context.terms is None or not context.device.roles or check_wristband(presented, context.terms, context.name_of):
+        return None
+    # The abort keeps the office from crediting it too, however the refund ends.
+    resuming = Aborting(owed, AbortReason.REFUND_RESUMED, next_basket(owed.order), read)
+    return abort(replace(state, partial=SavedOrder(owed.order)), resuming)
 
 
 def _abort_order(state: TapState, order: CheckoutOrder, torn_voids: tuple[Intent, ...]) -> Transition:

@@ -113,7 +113,7 @@ def _has_green_light(intent: Intent) -> bool:
 
 def abort_transaction(intent: Intent, saved: SavedOrder | None = None) -> JournalTransaction:
     entries = _torn_abort_drafts(intent)
-    if intent.operation in CREDITS and intent.amount_minor:
+    if intent.operation in CREDITS and intent.amount_minor and not intent.is_owed:
         entries.append(EntryDraft(Lane.MONEY, Kind.ABORTED_CREDIT, encode_aborted_credit(intent.card)))
     rows = ((intent.tap_id, None), *_order_row(saved, partial_after_abort(saved, intent)))
     return JournalTransaction(tuple(entries), rows, events.AbortDurable())
@@ -162,8 +162,10 @@ def _abort_drafts(payments: Sequence[OrderPayment], torn_voids: Sequence[Intent]
 
 def _torn_abort_drafts(intent: Intent) -> list[EntryDraft]:
     """No TAP entry has a torn tap's record, so it precedes the abort: whoever has that then has both."""
-    write = EntryDraft(Lane.MONEY, Kind.ABORTED_WRITE, intent.aborted_write().encode())
-    return [write, EntryDraft(Lane.MONEY, Kind.ABORT, intent.abort_body())]
+    abort = EntryDraft(Lane.MONEY, Kind.ABORT, intent.abort_body())
+    if intent.is_owed:
+        return [abort]
+    return [EntryDraft(Lane.MONEY, Kind.ABORTED_WRITE, intent.aborted_write().encode()), abort]
 
 
 def _order_row(before: SavedOrder | None, after: SavedOrder | None) -> tuple[tuple[bytes, bytes | None], ...]:
@@ -425,7 +427,13 @@ class Checkout:
                 return self._between_taps(effect)
             case events.AbortEntry(intent=intent):
                 return abort_transaction(intent, self.machine.partial)
-            case events.RecordSale() | events.RefundInLedger() | events.RecordCardRefund() | events.AbortOrder():
+            case (
+                events.RecordSale()
+                | events.RefundInLedger()
+                | events.RecordCardRefund()
+                | events.AbortOrder()
+                | events.OweRest()
+            ):
                 return self._end_order(effect)
             case events.SaveOrder(saved=saved):
                 return JournalTransaction((), ((SAVED_ORDER_KEY, None if saved is None else saved.encode()),), None)
@@ -473,8 +481,16 @@ class Checkout:
         return replace(self._commit(OpenIntent(effect.intent, committed=False), effect.saved), on_durable=None)
 
     def _end_order(
-        self, effect: events.RecordSale | events.RefundInLedger | events.RecordCardRefund | events.AbortOrder
+        self,
+        effect: events.RecordSale
+        | events.RefundInLedger
+        | events.RecordCardRefund
+        | events.AbortOrder
+        | events.OweRest,
     ) -> JournalTransaction:
+        if isinstance(effect, events.OweRest):
+            rows = (effect.opened.intent.tap_id, effect.opened.encode()), (SAVED_ORDER_KEY, None)
+            return JournalTransaction((), rows, None)
         if isinstance(effect, events.RecordCardRefund):
             return JournalTransaction((_card_refund_draft(effect.refund),), ((SAVED_ORDER_KEY, None),), None)
         if isinstance(effect, events.AbortOrder):

@@ -245,6 +245,7 @@ class TapNotice(Enum):
     CHECK_LAST_CARD = "check_last_card"
     TOO_MANY_PARTS = "too_many_parts"
     PART_CREDITED = "part_credited"
+    REST_OWED = "rest_owed"
     TOP_UP_PAID = "top_up_paid"
     TOP_UP_WAITS = "top_up_waits"
     TOP_UP_REFUNDED = "top_up_refunded"
@@ -466,6 +467,13 @@ class RefundInLedger:
 
 
 @dataclass(frozen=True, slots=True)
+class OweRest:
+    """Store the rest of a started refund as an unfinished tap, in place of the saved order."""
+
+    opened: OpenIntent
+
+
+@dataclass(frozen=True, slots=True)
 class RequestCardPayment:
     """Start a card payment, or a refund if negative. A :data:`TerminalResult` arrives asynchronously."""
 
@@ -483,5 +491,7 @@ class Show:
 
 type _TapEffect = StoreIntent | WriteSlot | ReadBack | CommitEntry | AbortEntry | DropIntent
 type _CheckEffect = RequestOnlineCheck | ReleaseApproval
-type _OrderEffect = RecordSale | RecordCardRefund | SaveOrder | AbortOrder | RefundInLedger | RequestCardPayment
+type _OrderEffect = (
+    RecordSale | RecordCardRefund | SaveOrder | AbortOrder | RefundInLedger | OweRest | RequestCardPayment
+)
 type Effect = _TapEffect | _CheckEffect | _OrderEffect | RecordKept | PostCredit | LogSightings | LogCompletions | Show

@@ -51,7 +51,7 @@ from reader.payments.top_up_voids import card_refund_after, refund_order
 from reader.payments.top_ups import NOT_POSSIBLE, tap_supplement, with_charge_status
 from reader.tap import approvals, cash_payouts, completion, events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.allowance_queue import next_in_queue
-from reader.tap.cancellation import abandon_refund, refund_without_write
+from reader.tap.cancellation import abandon_refund, refund_without_write, resume_refund
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished, Writing
 from reader.tap.staff_actions import handle_staff_event, remind_if_armed
@@ -123,7 +123,8 @@ def start(
     """Return the initial state for what the previous process left on disk, and the notices to show (rules 4, 5)."""
     state, restored = payment_flow.restore_order(TapState(Idle(), tuple(open_intents), last_sale, saved), context)
     paid = [Show(order_notice(TapNotice.PAID_BEFORE_RESTART, intent)) for intent in state.committed_intents]
-    torn = [opened.intent for opened in state.open_intents if not opened.committed and not opened.is_paid]
+    unpaid = [opened.intent for opened in state.open_intents if not opened.is_paid]
+    torn = [intent for intent in state.torn_intents if intent in unpaid]
     if torn and payment_flow.may_resume(state, torn[-1]):
         unfinished = Show(order_notice(TapNotice.UNFINISHED_AT_START, torn[-1]))
         return replace(state, phase=Unfinished(torn[-1])), (*paid, *restored, unfinished)
@@ -263,7 +264,8 @@ def _on_wristband_read(state: TapState, read: WristbandRead, context: TapContext
         case Armed(basket=basket):
             return _resolve_earlier_tap(state, basket, read, context) or _charge(state, basket, read, context)
         case _:
-            return _resolve_earlier_tap(state, None, read, context) or _show_balance(state, read, context)
+            earlier = _resolve_earlier_tap(state, None, read, context) or resume_refund(state, read, context)
+            return earlier or _show_balance(state, read, context)
 
 
 def _resolve_earlier_tap(
@@ -272,7 +274,7 @@ def _resolve_earlier_tap(
     """Resolve an open intent of this wristband (rules 3, 5, 6). Return None if there is none that it can resolve."""
     for opened in state.open_intents:
         intent = opened.intent
-        if intent.card != read.presented.card or torn_credits.has_moved_on(opened, read.presented):
+        if intent.card != read.presented.card or intent.is_owed or torn_credits.has_moved_on(opened, read.presented):
             continue
         still_armed = next_in_queue(armed, intent) if armed and armed.is_same_order(intent) else armed
         match opened.committed, torn_credits.resolve_with_logs(intent, read.presented, context):
@@ -518,6 +520,9 @@ def _on_aborted(state: TapState, phase: Aborting, context: TapContext) -> Transi
     state = close_intent(state, phase.intent, armed, context)[0]  # The ABORT transaction dropped the stored intent.
     if phase.reason is AbortReason.REFUND_ABANDONED:
         return abandon_refund(state, context)
+    if phase.reason is AbortReason.REFUND_RESUMED:
+        assert armed is not None and phase.read is not None
+        return _charge(state, armed, phase.read, context)
     screen = _abort_screen(phase)
     if state.partial is not None and state.partial.is_aborted:
         return payment_flow.restore_order(state)  # Staff must refund a top-up to the bank card.

@@ -17,8 +17,10 @@ from tests.support.register.orders import (
     BEER,
     CARD,
     CASH,
+    CUP_BACK,
     FRIES,
     WRISTBAND,
+    refund_lines,
     ring,
     sale_of,
     settled,
@@ -93,7 +95,7 @@ def test_rest_goes_another_way_once_a_wristband_has_had_its_part(world, bar):
     assert panel(bar).abandon_label == "Refund EUR 3.00 another way"
     bar.happens(ABANDON)
     bar.restart()
-    assert {"cash", "card", "wristband"} <= {*panel(bar).choices} and not panel(bar).abandon_label
+    assert {"cash", "card", "wristband"} <= {*panel(bar).choices}
     assert settled(pay(bar, CASH)) and tenders(bar)[-1] == [(WRISTBAND, -200), (CASH, -300)]
     assert (balance(bar, absent), balance(bar, present)) == (1400, 2000)
 
@@ -103,6 +105,45 @@ def test_bar_without_cash_or_cards_finishes_on_the_wristband_that_is_there(world
     start_refund(bar, absent, present, has_allowances=True)
     bar.happens(ABANDON)
     assert greens(bar.hold(present)) and (balance(bar, absent), balance(bar, present)) == (1400, 2300)
+
+
+@scenario
+def test_rest_is_owed_to_the_absent_wristband_while_other_guests_are_served(world, bar):
+    absent, present, next_guest = world.chip(2000), world.chip(2000), world.chip(2000)
+    start_refund(bar, absent, present, has_allowances=True)
+    stuck = {"methods": frozenset({WRISTBAND}), "has_antenna": False, "has_open_drawer": False}
+    assert panel(bar, **stuck).abandon_label == "Refund EUR 3.00 another way"
+    bar.happens(ABANDON)
+    bar.restart(last_sale=(sale := bar.machine.last_sale))
+    assert panel(bar, **stuck).abandon_label == "Refund EUR 3.00 later"
+    owed = (
+        f"Tap wristband {wristband_number(absent.card)} here without an order. Otherwise the office adds the EUR 3.00"
+    )
+    assert owed in told(bar.happens(ABANDON))
+    assert bar.restart(last_sale=sale) == []
+    assert owed in told(bar.void_last()), "a second refund of the sale would pay twice"
+    for chip in (next_guest, absent):
+        bar.sale(100)
+        assert greens(bar.hold(chip))
+    assert not greens(bar.hold(present))
+    assert greens(bar.hold(absent)) and tenders(bar)[-1] == [(WRISTBAND, -200), (WRISTBAND, -300)]
+    assert not greens(bar.hold(absent)) and not bar.stored
+    assert [balance(bar, chip) for chip in (absent, present, next_guest)] == [1600, 2000, 1900]
+
+
+@pytest.mark.parametrize("killed_before", [None, events.StoreIntent, events.WriteSlot, events.CommitEntry])
+def test_what_returned_cups_paid_is_owed_and_survives_a_power_cut_at_its_tap(world, killed_before):
+    bar, chip = world.counter("bar", Role.READER), world.chip(2000)
+    ring(bar, BEER, CUP_BACK)
+    bar.hold(chip)
+    refund_lines(bar, BEER)
+    bar.hold(chip)
+    assert notices(bar.happens(ABANDON)) == [TapNotice.REST_OWED] and Choice.SALE in panel(bar).choices
+    if not greens(bar.hold(chip, killed_before=killed_before)):
+        bar.restart()
+        bar.happens(Pay(WRISTBAND))
+        assert greens(bar.hold(chip))
+    assert balance(bar, chip) == bar.presented(chip).record.balance == 2200 and not bar.stored
 
 
 @scenario
