@@ -1,7 +1,8 @@
 """The amount that a replacement moves, which may fall between the order and its tap.
 
 Suppose that staff order the move of 100.00, and a purchase of 30.00 then arrives. The tap moves 70.00, and names that
-purchase's record, so that no clock has to decide whether the purchase came first.
+purchase's record, so that no clock has to decide whether the purchase came first. A metered till lacks the
+record, so it labels its tap instead (:func:`mesh.payments.views.wristbands.late_purchases.deducted_by_ledger`).
 """
 
 from dataclasses import replace
@@ -9,6 +10,7 @@ from dataclasses import replace
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, record_hash
+from mesh.payments.formats.tap_labels import as_lowered
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.stale_adjustments import stale_credit_minor
 from mesh.payments.views.replacement_holds import replacement_holds
@@ -43,8 +45,10 @@ def with_current_balance(basket: Basket, presented: PresentedWristband) -> Baske
         return basket
     old = presented.replaced
     about, left_minor = old.later_balance() or (basket.about, basket.amount_minor)
+    left_minor, tap_id = min(basket.amount_minor, left_minor), basket.tap_id
     # Any other till soon has the purchases that the ledger has deducted, but a metered one never gets them.
     has_response = old.approval is not None and old.approval.is_for(basket.tap_id) and old.is_approved
     if old.omits_sales and has_response and old.response is not None and not old.reserved_minor:
+        tap_id = as_lowered(tap_id) if old.response.allowed_minor < left_minor else tap_id
         left_minor = min(left_minor, old.response.allowed_minor)
-    return replace(basket, about=about, amount_minor=min(basket.amount_minor, left_minor))
+    return replace(basket, tap_id=tap_id, about=about, amount_minor=left_minor)

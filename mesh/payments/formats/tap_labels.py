@@ -18,10 +18,21 @@ REPAID_DEPOSITS: Final = b"\xffdeps"
 _GOODS: Final = b"\xffgd"
 _GOODS_AT: Final = 10
 _AMOUNT_BYTES: Final = 3
+_LOWERED: Final = b"\xffl"
+_LOWERED_AT: Final = len(CONFIRMED_OWNER)
 
 
 def with_prefix(tap_id: bytes, label: bytes) -> bytes:
     return label + tap_id[len(label) :]
+
+
+def as_lowered(tap_id: bytes) -> bytes:
+    """State that a reissue moves less than its till knew of, because the ledger had later taps."""
+    return tap_id[:_LOWERED_AT] + _LOWERED + tap_id[_LOWERED_AT + len(_LOWERED) :]
+
+
+def is_lowered(tap_id: bytes) -> bool:
+    return tap_id.startswith(_LOWERED, _LOWERED_AT)
 
 
 def with_goods(tap_id: bytes, goods_minor: int) -> bytes:

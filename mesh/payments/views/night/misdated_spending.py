@@ -64,7 +64,7 @@ class _LostWristband:
                 (new,) = replacements(cards, card, [reissue])
                 written = next((tap for tap, _ in cards.taps(new) if tap.entry_id == reissue.entry_id), None)
                 stamp = self._evidence.stamp(card, reissue) if written is None else self._evidence.stamp(new, written)
-                yield stamp, ancestry(reissue.consumed, self._writers)
+                yield stamp, ancestry(reissue.consumed, self._writers) | replaced.deducted
 
     def _taps_that_may_follow(self, cutoff: Stamp, earlier: set[bytes]) -> Iterator[tuple[Transaction, Stamp]]:
         """Go back along the chip. A tap that is reliably before the cutoff vouches for all that led up to it."""

@@ -199,7 +199,7 @@ def _finders_taps(source: CaseSource, case: DoubleSpendCase, replaced: ReplacedA
         return case.account.disputed
     taps = (tap for branch in case.branches if not branch.is_reissue for tap in branch.taps)
     later = (tap.transaction for tap in taps if (tap.time_ms or 0) >= replaced.replaced_ms)
-    records = {tap.written for tap in later if not tap.voided}  # A void follows its sale.
+    records = {tap.written for tap in later if not tap.voided} - replaced.deducted  # A void follows its sale.
     doubts = source.doubts(case.card)
     records = (records - doubts.owners_top_ups) | {tap.written for tap in doubts.misdated}
     return case.account.disputed | (records - _known_own_taps(case.account) - replaced.accepted_purchases)

@@ -5,9 +5,10 @@ from typing import NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.manager_adjustment import Reason
-from mesh.payments.entries.transaction import Transaction
+from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.formats.tap_labels import is_lowered
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.refunds import refunds_by_tap
 from mesh.payments.views.wristbands.risk import SPENDING
@@ -37,6 +38,7 @@ def find_late_purchases(
     """Yield the debits that do not lead up to the record which `reissue` consumed at the time `replaced_ms`."""
     writers = {tap.written: tap for tap in (*account.uncounted, *account.history)}
     known_to_till = ancestry(reissue.consumed, writers)
+    deducted = deducted_by_ledger(cards, card, account, reissue)
     decided = account.disputed.union(*(signed.body.own for signed in account.decisions if signed.body.kept))
     gaps = {signed.body.subject for signed in account.adjustments if signed.body.reason is Reason.MISSING_TAPS}
     starts_of_later_use = {reissue.consumed, *_gaps_after(reissue, gaps, cards, card, account)}
@@ -56,7 +58,7 @@ def find_late_purchases(
         if record not in gaps:
             tap = writers[record]
             time_ms = cards.time_ms(card, tap)
-        is_before_reissue = (time_ms or 0) < replaced_ms  # A gap has no time, and counts as earlier.
+        is_before_reissue = record in deducted or (time_ms or 0) < replaced_ms  # A gap has no time, so it is earlier.
         is_own = is_before_reissue and record not in account.disputed
         yield LatePurchase(
             tap=tap,
@@ -66,6 +68,28 @@ def find_late_purchases(
             is_in_doubt=is_in_doubt(record, is_own=is_own),
             record=record,
         )
+
+
+def deducted_by_ledger(
+    cards: Wristbands, card: bytes, account: WristbandAccount, reissue: Transaction
+) -> frozenset[bytes]:
+    """Return the records of the taps for which a metered till lowered a reissue. They precede it, whatever their times.
+
+    They are the next ones on the chip, up to the first that leaves the amount which was moved.
+    """
+    if not is_lowered(reissue.tap_id):
+        return frozenset()
+    known_to_till = ancestry(reissue.consumed, {tap.written: tap for tap in (*account.uncounted, *account.history)})
+    counted = {tap for tap in account.counted if tap.operation != MOVED_AWAY}
+    known = {tap for tap in counted if tap.written in known_to_till}
+    unknown = counted - known
+    left_minor, records = sum(tap.delta_minor for tap in known), set[bytes]()
+    for _, tap in sorted((decode_record(written).seq, tap) for tap, written in cards.taps(card) if tap in unknown):
+        records.add(tap.written)
+        left_minor += tap.delta_minor
+        if left_minor == reissue.amount_minor:
+            return frozenset(records)
+    return frozenset()
 
 
 def _debits_by_record(account: WristbandAccount) -> dict[bytes, int]:

@@ -48,6 +48,8 @@ class ReplacedAccount:
     """The replacements that stay blocked after a double reissue, each with the money that it has not spent."""
     duplicated_minor: int
     """What those have spent or paid out."""
+    deducted: frozenset[bytes] = frozenset()
+    """The records of the taps that the till lacked, but that precede the replacement because the ledger had them."""
 
     @property
     def shortfall_minor(self) -> int:
