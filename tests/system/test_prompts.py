@@ -1,4 +1,4 @@
-"""A real bar that may not credit wristbands: it refuses before the tap, and its deposits go back in cash."""
+"""Real bars that lack a way to pay: they refuse before the tap, return deposits in cash, or owe a refund's rest."""
 
 import csv
 
@@ -59,3 +59,23 @@ def test_register_without_an_antenna_refuses_wristband_orders_and_never_asks_for
     assert "no NFC reader" in stall.request("part 3")["reason"]
     stall.request("float 50")
     assert "Take the payment and type 'cash' or 'card'." in stall.request("cash 3")["staff"]
+
+
+def test_rest_of_a_refund_is_owed_across_a_restart_and_blocks_no_sale(tmp_path, stack):
+    office = create_office(tmp_path / "event")
+    publish_list(office, CATALOGUE, PRICES)
+    bar = Reader(enrol(office, "Bar", "reader", "till"), stack)
+    bar.start()
+    number = bar.tap("topup 20")["wristband"]
+    bar.tap("order fries, cup back")
+    bar.request("back 1 fries")
+    bar.present()
+    assert bar.program.until("amber")["amount_minor"] == 200
+    bar.wristband.kill()
+    assert number in bar.request("abandon")["staff"]
+    bar.program.kill()
+    bar.start()
+    assert number in bar.request("back 1 fries")["staff"]
+    assert bar.tap("topup 5", "next guest")["event"] == "green"
+    bar.present()
+    assert bar.program.until("green")["balance_minor"] == 2200
