@@ -8,8 +8,8 @@ from gateway.settlement.journal.reading import read_journal
 from reader.orders.intent import next_basket
 from reader.payments.refunds import plan_refund
 from reader.tap import events
-from tests.sim.test_unreliable_times import close
 from tests.simulators.people.money.scenes import after
+from tests.simulators.people.money.standard_outcomes import close
 from tests.support.register.checkout import greens
 from tests.support.register.orders import BEER, CUP_BACK, sale_of
 

@@ -11,15 +11,16 @@ import pytest
 
 from mesh.payments.entries.transaction import MOVED_AWAY
 from reader.tap.venue_views import VenueViews
-from tests.sim.test_unreliable_times import REPLACED, close, outcome, sign
 from tests.simulators.people.money import closing
 from tests.simulators.people.money.clocks import set_clock
 from tests.simulators.people.money.festival import STEP_S
 from tests.simulators.people.money.scenes import after, play
+from tests.simulators.people.money.standard_outcomes import close, outcome, sign
 
 pytestmark = pytest.mark.full
 
 HOUR_MS = 3_600_000
+REPLACED = "lose_wristband ask_at_till"
 
 
 @contextmanager

@@ -11,8 +11,7 @@ from gateway.settlement.journal.lost_devices import Unsynced
 from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind, Lane
 from mesh.office.closing.open_items import Risk
-from mesh.office.closing.outcome import Answers
-from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing, preview_guest
+from mesh.office.closing.plan import preview_guest
 from mesh.payments.entries.clocks import LEDGER
 from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.entries.wristband_record import key_id
@@ -23,6 +22,7 @@ from tests.simulators.people.money import closing
 from tests.simulators.people.money.clocks import OFF_S, report_clock, report_clocks, set_clock
 from tests.simulators.people.money.scenes import after, play
 from tests.simulators.people.money.search import parse_history, run_history
+from tests.simulators.people.money.standard_outcomes import close, outcome, sign
 
 HOUR_S = 3600
 STOPPED = "top_up=50 stop_clock_unobserved@B top_up=10"
@@ -62,29 +62,6 @@ STORIES = {
     "never lost": (f"{STOPPED} buy@B=20", 40, {}),
     "restart with a right clock": (f"top_up=60 next_night restart@B partition@B buy@B=20 {REPLACED}", 40, {}),
 }
-
-
-def sign(event, choice=None):
-    """Sign the preview, and return it."""
-    changes = {card.hex(): choice for card in event.counters.cards.values()} if choice else {}
-    plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings(), Answers(changes=changes))
-    for kind, body in plan.entries:
-        event.venue.publish(kind, body)
-    assert not has_unsigned_outcomes(event.office)
-    assert plan.total_risk_minor == sum(read_journal(event.office).risks.values())
-    return plan
-
-
-def outcome(event):
-    """Return what Ann is owed and Summary's risks, in euros."""
-    paid_minor = sum(event.payable(band).amount_minor for band in event.truth.guests[0].wristbands)
-    return paid_minor / 100, {risk: minor / 100 for risk, minor in read_journal(event.office).risks.items() if minor}
-
-
-def close(event):
-    closing.gather(event)
-    sign(event)
-    return outcome(event)
 
 
 @pytest.mark.parametrize(("story", "paid", "risks"), STORIES.values(), ids=STORIES)
