@@ -20,6 +20,7 @@ from tests.support.tiers import seed_sweep
 SEEDS = range(1, 1001)
 TICKET = "order_credit=30 import_list"
 ENDED = "top_up=50 Bob.top_up=40 end_event claim Bob.claim#1"
+CONTESTED = "top_up copy partition buy=5 thief.buy@B ask_at_office@B ask_at_till@B lose@B connect_all lose revoke"
 
 EPISODES = {
     "allowance_is_never_paid_out": (
@@ -81,6 +82,12 @@ EPISODES = {
     ),
     "own_unsynced_purchase_is_charged_after_the_case_is_closed": (
         "top_up copy partition@B buy@B=5 thief.buy ask_at_office ask_at_till steal"
+    ),
+    "own_purchase_at_a_revoked_till_is_accepted_beside_a_clones": CONTESTED,
+    "purchase_is_charged_once_the_expired_replacement_is_restored": f"{CONTESTED} end_event expire",
+    "credit_to_a_rejected_replacement_lowers_the_charge": (
+        "top_up=100 partition@B lose_wristband ask_at_till@B buy@B=50 replace_again lose_wristband lose_wristband "
+        "ask_at_till@B thief.buy=2"
     ),
     "sighting_survives_another_readers_cutoff": "partition top_up lose revoke steal@C forge=30 buy@B=2 revoke",
     "ledger_deducts_what_an_untrusted_replacement_spent": (

@@ -258,7 +258,11 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
     doubted = [deal for deal in taps if not festival.truth.is_trusted(deal, office)]
     if any(one.doubt is Doubt.UNKNOWN_NIGHT for one in plan(festival.office).undecided):
         plan = partial(plan, night=_known_night(festival, max((one.night for one in doubted if one.states), default=1)))
-    doubted += (one for one in guest.thefts(band) if one.place in festival.truth.cutoffs and one not in doubted)
+    # A revoked device's tap is also in doubt before its cutoff, if it would prove that the wristband was copied.
+    uncounted = festival.office.views.cards.account(festival.counters.cards[band]).uncounted
+    listed = {festival.counters.deals.get(tap.tap_id) for tap in uncounted}
+    at_revoked = (one for one in taps if one.place in festival.truth.cutoffs and one not in doubted)
+    doubted += [one for one in at_revoked if not one.by_owner or (one in listed and not one.is_cancelled)]
     if any(deal.flow is Flow.FORGERY for deal in doubted):
         festival.adjust(f"adjust missing-taps {band.name} reject", partial(plan, verdict=Verdict.REJECT))
         for deal in doubted:

@@ -79,9 +79,10 @@ def settle(festival: Festival) -> None:
         _follow_up_claims(festival)
         before = len(festival.bank.transfers)
         payouts.pay(festival, desk)
-        if not any(one.is_returned for one in festival.bank.transfers[before:]):
+        if any(one.is_returned for one in festival.bank.transfers[before:]):
+            payouts.reconcile(festival, desk)
+        elif not _asks_about_charge(festival):
             break
-        payouts.reconcile(festival, desk)
     for held in plan_run(festival.office, festival.claims).held:
         # The balance is paid, and nobody can prove the rest.
         if held.reasons in {(ClaimHold.REJECTED_CREDIT,), (ClaimHold.CHARGED_CASH,)}:
@@ -96,6 +97,12 @@ def settle(festival: Festival) -> None:
     cups.accept_extra_returns(festival)
     drawers.settle_false_answers(festival)
     treasurer.enter_takings(festival)
+
+
+def _asks_about_charge(festival: Festival) -> bool:
+    """Crediting a replacement, or restoring its balance, changes what it owes the old wristband. A run lists that."""
+    reasons = {reason for held in plan_run(festival.office, festival.claims).held for reason in held.reasons}
+    return not reasons.isdisjoint({ClaimHold.UNDECIDED_CHARGE, ClaimHold.OVERCHARGED})
 
 
 @action
