@@ -1,9 +1,13 @@
 """Writes at lost devices that may have moved no money count once, or at the venue's expense (spec/adjustments.md)."""
 
+from dataclasses import replace
+
 import pytest
 
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
+from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from tests.simulators.people.money import adjustments, closing, search, treasurer
 from tests.simulators.people.money.excuses import Excuse
 from tests.simulators.people.money.scenes import after, play
@@ -12,6 +16,7 @@ pytestmark = pytest.mark.full
 
 OWN_TILLS = "place_register#3 place_register@B#3"
 TORN = "top_up=100 top_up=20!ac partition@C buy@C=7 buy@C=4 buy@C=2 buy@C=4 lose@C"
+MIXED_AT_B = "buy@B top_up@B=20 buy@B=2 buy@B=2 lose@B"
 GIFT, KEPT = "top_up give_to_guest=20 partition@B", "top_up top_up=20#4!bc"
 PAIRS = {
     # A history in which the lost till took no money, and one in which it took 20.00. Then the balance with that.
@@ -117,6 +122,55 @@ def test_sale_is_not_netted_with_a_top_up_after_the_limits_were_renewed(guest, m
     story = "top_up=50 buy partition@B buy@B top_up@B=20 buy@B=2 buy@B=2 lose@B check_balance"
     outcome = close(" ".join(guest + word for word in story.split()) + f" commission:10{manager}")
     assert outcome.excused.keys() <= {Excuse.STALE_READER}
+
+
+def posted_for_gaps(festival):
+    """Return the sales and the top-ups, in euros."""
+    bodies = [signed.body for signed in festival.office.views.cards.adjustments(Reason.MISSING_TAPS)]
+    return sum(body.sales_minor for body in bodies) / 100, sum(body.top_ups_minor for body in bodies) / 100
+
+
+@pytest.mark.parametrize("guest", ["", "Bob."], ids=["signed", "unsigned"])
+@pytest.mark.parametrize(
+    "story",
+    [
+        f"top_up=50 partition@C copy thief.buy@C=5 buy=1 partition@B {MIXED_AT_B} check_balance",
+        f"top_up=50 partition@C partition@B {MIXED_AT_B} copy buy=1 thief.buy@C=5",
+    ],
+    ids=["before", "after"],
+)
+def test_sale_is_not_netted_with_a_top_up_beside_a_clone(story, guest):
+    story = " ".join(guest + word for word in story.split())
+    with after(story) as festival:
+        confirm_and_count(festival)
+        assert posted_for_gaps(festival) == (14, 20)
+    close(story)
+    close(f"{story} hurried")
+
+
+def test_no_check_renews_the_limits_after_a_missing_write():
+    """So only a gap's first write can renew them, and its last record counts all of its debits."""
+    with after("top_up=90 partition@B buy@B=50 top_up@B=30 buy@B=30 buy@C=30 lose@B") as festival:
+        assert "online check, declined" in festival.story[-2]
+        confirm_and_count(festival)
+        assert posted_for_gaps(festival) == (80, 30)
+
+
+def test_sale_in_the_place_of_a_clones_has_two_histories():
+    """A clone buys for 5.00 while the lost till sells for 14.00, or the guest does before it sells for 9.00.
+
+    The records differ only in their parent hashes, which say nothing without the missing records.
+    """
+    evidence = []
+    for taps in (f"copy thief.buy@C=5 {MIXED_AT_B}", "buy@C=5 top_up@B=20 buy@B=7 buy@B=2 lose@B"):
+        with after(f"top_up=50 buy partition@B partition@C {taps} check_balance") as festival:
+            confirm_and_count(festival)
+            cards = festival.office.views.cards
+            (card,) = cards.cards()
+            known = (*(written for _, written in cards.taps(card)), *cards.seen_records(card))
+            evidence.append({replace(decode_record(data[:RECORD_BYTES]), parent=b"") for data in known})
+            assert (posted_for_gaps(festival), payable(festival)) == ((9, 20), 46)
+    assert evidence[0] == evidence[1]
 
 
 def test_voided_allowance_on_a_rejected_replacement_has_two_histories():

@@ -92,7 +92,7 @@ class GapWriters:
         """Return the serials of the revoked or forked devices with whose keys a thief could have made up a gap."""
         views = self._views
         suspects = self._may_have_forged_record(gap)
-        if gap.writes > 1 and (gap.change_minor > 0 or gap.amounts.credited_minor):
+        if gap.writes > 1 and (gap.change_minor > 0 or gap.credit_minor):
             suspects |= self._missing_sellers  # An honest device's record does not vouch for the credits before it.
         if not gap.is_corroborated:
             invalid = views.cards.account(gap.card).uncounted

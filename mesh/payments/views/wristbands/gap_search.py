@@ -24,6 +24,7 @@ from mesh.payments.views.wristbands.gaps import (
     balance_fall,
     gap_ending_at,
     known_record,
+    least_spent,
     record_before,
 )
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, Wristbands, WriterProof
@@ -57,6 +58,15 @@ class HistoryGap:
     """What adjustments for writes within the gap have added to the account."""
     cancelled_minor: int = 0
     """The debits among these writes that may have been cancelled."""
+    least_spent_minor: int = 0
+    """The debits that the last record proves, even if `amounts` has none."""
+
+    @property
+    def credit_minor(self) -> int:
+        """The sum of the credits, or the least that explains the change of the balance if that sum is unknown."""
+        if self.amounts.credited_minor is not None:
+            return self.amounts.credited_minor
+        return max(0, self.change_minor + self.least_spent_minor)
 
     @property
     def data(self) -> bytes:
@@ -164,6 +174,7 @@ def search_history(
             is_filled=_is_filled(location.extent, coverage.open_seq, is_aborted=is_aborted),
             posted_minor=coverage.posted_minor,
             cancelled_minor=possibly_cancelled_minor(aborted_writes, location.start, record),
+            least_spent_minor=least_spent(record, branch) if location.extent.first_seq < record.seq else 0,
         )
 
 

@@ -91,13 +91,10 @@ def split_gap(
 
 
 def _credit_minor(gap: HistoryGap, credited_by_manager_minor: int) -> int:
-    """Return the sum of a gap's credits, or an estimate if its records show only the net change."""
-    if gap.amounts.credited_minor is not None:
-        return gap.amounts.credited_minor
-    rise_minor = max(0, gap.change_minor)
-    if gap.writes > 1:  # Purchases may hide the top-up that the manager has credited.
-        return max(rise_minor, credited_by_manager_minor)
-    return rise_minor
+    """Return the sum of a gap's credits. If that is unknown, purchases may hide a top-up that a manager credited."""
+    if gap.amounts.credited_minor is None and gap.writes > 1:
+        return max(gap.credit_minor, credited_by_manager_minor)
+    return gap.credit_minor
 
 
 def split_returns(
@@ -115,7 +112,7 @@ def split_returns(
     this wristband for 4.00 and for 5.00. A credit of 5.00 remains a void. One of 4.00 is guessed to be two cups. One of
     10.00 exceeds those sales, so it is returned deposits. That is no guess, unless a till may have written in the gap.
     """
-    credit_minor = gap.amounts.credited_minor or max(0, gap.change_minor)
+    credit_minor = gap.credit_minor or max(0, gap.change_minor)
     if not credit_minor or gap.begins_blank or gap.is_disputed:
         return split
     debit_minor = credit_minor - gap.change_minor
