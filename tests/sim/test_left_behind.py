@@ -1,5 +1,6 @@
 """A till replaces a wristband that has 10.00, and is then revoked. Other money reaches the old number."""
 
+from contextlib import contextmanager
 from functools import partial
 
 import pytest
@@ -68,10 +69,13 @@ def test_accepted_reissue_names_the_rest_until_it_is_moved(story, lacking):
         advice = f"wristband {event.number(old)}, so EUR {lacking}.00 was not carried over to {event.number(new)}"
         assert any(advice in row.detail for row in plan.outcomes) == bool(lacking)
         page = preview_guest(event.office, event.counters.cards[new])
-        assert any(advice in item.text for item in page.signed_items) == bool(lacking)
+        assert [row.chosen for row in page.rows] == ["move"] * bool(lacking)
+        named_minor = sum(row.risk_minor for row in page.rows)
+        assert page.payable_minor + named_minor == event.person(Step("")).guest.owed
+        assert named_minor == (5_00 if "thief" in story and lacking else 0)
 
         if "thief" in story and lacking:
-            assert "EUR 5.00 was spent afterwards" in page.signed_items[0].text
+            assert "EUR 5.00 was spent afterwards" in page.rows[0].detail
             play(event, "ask_at_office")
         move_between(event, 100 * lacking, old, new)
         assert read_journal(event.office).risks[Risk.LEFT_BEHIND] == 0
@@ -204,6 +208,84 @@ def test_rest_returns_if_the_replacement_is_rejected_after_all():
         decide(event, wristbands(event)[1], Verdict.REJECT)
         plan_closing(event.office)
         assert [event.payable(band).amount_minor for band in wristbands(event)] == [40_00, 0]
+
+
+def confirm(event, choice=None):
+    """Sign the standard outcomes, or that choice for the rest. The till counts as stolen."""
+    plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings())
+    if choice is not None:
+        answers = Answers(changes={row.id: choice for row in plan.outcomes if "move" in row.options})
+        plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings(), answers)
+    for kind, body in plan.entries:
+        event.venue.publish(kind, body)
+    return [row.chosen for row in plan.outcomes if "move" in row.options]
+
+
+def balances(event):
+    return [event.payable(band).amount_minor / 100 for band in wristbands(event)]
+
+
+@contextmanager
+def accepted_at_stolen_till(late_euros, *, is_forged=False):
+    """Staff replace a lost wristband, or the till's thief replaces one that its guest still wears."""
+    with after(f"top_up partition@B top_up@B={late_euros}") as event:
+        till, (old,) = event.devices[0], wristbands(event)
+        last_seen = event.positions[till][-1]
+        if is_forged:
+            event.missing[till] = last_seen
+            event.people[0, "thief"].wristbands.append(old)
+            play(event, "thief.ask_at_till")
+        else:
+            play(event, "lose_wristband ask_at_till")
+        play(event, "steal")
+        event.missing[till] = last_seen
+        assert (event.people[0, ""].chips[-1].wristband is old) == is_forged
+        close(event, was_stolen=True)
+        decide(event, old, Verdict.ACCEPT)
+        yield event, old, old.replaced_by
+
+
+def test_accepted_reissue_at_a_stolen_till_has_two_histories():
+    evidence = []
+    for is_forged in (False, True):
+        with accepted_at_stolen_till(30, is_forged=is_forged) as (event, old, new):
+            assert confirm(event) == ["move"]
+            assert (event.payable(old).amount_minor, event.payable(new).amount_minor) == (0, 40_00)
+            cards = event.office.views.cards
+            evidence.append([sorted(written for _, written in cards.taps(card)) for card in sorted(cards.cards())])
+    assert evidence[0] == evidence[1]
+
+
+def test_guest_is_paid_the_rest_by_default_although_the_till_was_stolen():
+    with accepted_at_stolen_till(30) as (event, _, new):
+        confirm(event)
+        payouts.file_claim(event, new, "Ann")
+        payouts.pay(event, Desk(event.venue.office, event.venue))
+        assert event.person(Step("")).guest.owed == 0
+        assert not any(read_journal(event.office).risks.values())
+
+
+def test_rest_above_the_cap_waits_for_one_choice():
+    with accepted_at_stolen_till(50) as (event, *_):
+        assert (confirm(event), balances(event)) == (["cap"], [20, 40])
+        assert (confirm(event), balances(event)) == ([OPEN], [20, 40])
+        assert read_journal(event.office).risks[Risk.LEFT_BEHIND] == 20_00
+        assert (confirm(event, "move"), balances(event)) == (["move"], [0, 60])
+        assert not confirm(event)
+
+
+def test_forged_reissue_costs_its_victim_nothing_and_the_venue_its_amount_and_the_cap():
+    with accepted_at_stolen_till(50, is_forged=True) as (event, old, new):
+        confirm(event)
+        payouts.file_claim(event, new, "Thief")
+        payouts.pay(event, Desk(event.venue.office, event.venue))
+        payouts.file_claim(event, old, "Ann")
+        assert [held.reasons for held in plan_run(event.office, event.claims).held] == [(ClaimHold.REPLACED_WRISTBAND,)]
+        decide(event, old, Verdict.REJECT)
+        confirm(event)
+        assert len(plan_run(event.office, event.claims).payments) == 1
+        assert event.payable(old).amount_minor == 60_00
+        assert event.office.views.cards.account(event.counters.cards[new]).balance_minor == -40_00
 
 
 @pytest.mark.parametrize("manager", ["", "hurried"])

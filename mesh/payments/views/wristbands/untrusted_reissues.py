@@ -1,7 +1,7 @@
 """Follow untrusted reissues, and find what they leave on the old wristband (spec/closing.md, "Not carried over").
 
 Only a trusted reissue carries a balance over. Accepting an untrusted one moves just its own amount, because otherwise a
-forged reissue of 1.00 could win a thief the whole account. So the rest is named, and a manager moves it.
+forged reissue of 1.00 could win a thief the whole account. So the rest is named, and the closing moves it.
 
 Suppose that a till moved 10.00 and was then revoked, and that another till's top-up of 30.00 arrived late. Whether the
 reissue is accepted or rejected, the holder of the new wristband lacks those 30.00 too.
