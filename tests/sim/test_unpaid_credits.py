@@ -16,6 +16,7 @@ pytestmark = pytest.mark.full
 
 OWN_TILLS = "place_register#3 place_register@B#3"
 TORN = "top_up=100 top_up=20!ac partition@C buy@C=7 buy@C=4 buy@C=2 buy@C=4 lose@C"
+FORKED = "top_up=50 copy partition@C buy thief.buy@C=5 partition@B"
 MIXED_AT_B = "buy@B top_up@B=20 buy@B=2 buy@B=2 lose@B"
 GIFT, KEPT = "top_up give_to_guest=20 partition@B", "top_up top_up=20#4!bc"
 PAIRS = {
@@ -124,6 +125,14 @@ def test_sale_is_not_netted_with_a_top_up_after_the_limits_were_renewed(guest, m
     assert outcome.excused.keys() <= {Excuse.STALE_READER}
 
 
+def known_records(festival):
+    """Leave out the parent hashes, which say nothing without the missing records."""
+    cards = festival.office.views.cards
+    (card,) = cards.cards()
+    known = (*(written for _, written in cards.taps(card)), *cards.seen_records(card))
+    return {replace(decode_record(data[:RECORD_BYTES]), parent=b"") for data in known}
+
+
 def posted_for_gaps(festival):
     """Return the sales and the top-ups, in euros."""
     bodies = [signed.body for signed in festival.office.views.cards.adjustments(Reason.MISSING_TAPS)]
@@ -148,6 +157,26 @@ def test_sale_is_not_netted_with_a_top_up_beside_a_clone(story, guest):
     close(f"{story} hurried")
 
 
+@pytest.mark.parametrize("manager", [" hurried", ""], ids=["hurried", "informed"])
+@pytest.mark.parametrize("guest", ["", "Bob."], ids=["signed", "unsigned"])
+def test_gap_does_not_begin_at_a_clones_record_that_is_too_rich(guest, manager):
+    story = f"{FORKED} buy@B=5 buy@B=5 buy@B lose@B check_balance"
+    outcome = close(" ".join(guest + word for word in story.split()) + manager)
+    assert Excuse.UNKNOWN_OPERATION not in outcome.excused
+
+
+def test_gap_after_a_fork_has_two_histories():
+    """The guest's chip has 40.00 and the clone 45.00, and the lost till sells for 4.00. Or conversely, and 9.00."""
+    evidence = []
+    for fork, sale in (("buy thief.buy@C=5", 2), ("thief.buy buy@C=5", 7)):
+        story = f"top_up=50 copy partition@B partition@C {fork} top_up@B=20 buy@B={sale} buy@B=2 lose@B check_balance"
+        with after(story) as festival:
+            confirm_and_count(festival)
+            evidence.append(known_records(festival))
+            assert (posted_for_gaps(festival), payable(festival)) == ((9, 20), 56)
+    assert evidence[0] == evidence[1]
+
+
 def test_no_check_renews_the_limits_after_a_missing_write():
     """So only a gap's first write can renew them, and its last record counts all of its debits."""
     with after("top_up=90 partition@B buy@B=50 top_up@B=30 buy@B=30 buy@C=30 lose@B") as festival:
@@ -157,18 +186,12 @@ def test_no_check_renews_the_limits_after_a_missing_write():
 
 
 def test_sale_in_the_place_of_a_clones_has_two_histories():
-    """A clone buys for 5.00 while the lost till sells for 14.00, or the guest does before it sells for 9.00.
-
-    The records differ only in their parent hashes, which say nothing without the missing records.
-    """
+    """A clone buys for 5.00 while the lost till sells for 14.00, or the guest does before it sells for 9.00."""
     evidence = []
     for taps in (f"copy thief.buy@C=5 {MIXED_AT_B}", "buy@C=5 top_up@B=20 buy@B=7 buy@B=2 lose@B"):
         with after(f"top_up=50 buy partition@B partition@C {taps} check_balance") as festival:
             confirm_and_count(festival)
-            cards = festival.office.views.cards
-            (card,) = cards.cards()
-            known = (*(written for _, written in cards.taps(card)), *cards.seen_records(card))
-            evidence.append({replace(decode_record(data[:RECORD_BYTES]), parent=b"") for data in known})
+            evidence.append(known_records(festival))
             assert (posted_for_gaps(festival), payable(festival)) == ((9, 20), 46)
     assert evidence[0] == evidence[1]
 

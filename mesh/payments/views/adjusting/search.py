@@ -96,6 +96,8 @@ class TapSearch:
         # A manager's credits for lost top-ups explain the gaps' top-ups, oldest first, until they are used up.
         credited_minor = _credited_top_ups_minor(account)
         gaps = list(map(_with_renewed_spending, search_history(cards, card, self._witnesses(card))))
+        if rules_of(account.rules).attributes_lost_taps:
+            gaps = [replace(gap, change_minor=gap.change_minor + gap.overstated_minor) for gap in gaps]
         repeats = filter(None, map(self._drafter.draft_repeat, gaps))
         wanted = (repeat for repeat in repeats if with_posted or repeat.draft.subject not in posted)
         for repeat in (*wanted, *self._drafter.withdraw_repeats(card)):

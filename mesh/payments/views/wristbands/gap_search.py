@@ -22,9 +22,10 @@ from mesh.payments.views.wristbands.gaps import (
     Gap,
     KnownRecord,
     balance_fall,
+    counted_debits,
     gap_ending_at,
     known_record,
-    least_spent,
+    overstated_fall,
     record_before,
 )
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, Wristbands, WriterProof
@@ -58,15 +59,17 @@ class HistoryGap:
     """What adjustments for writes within the gap have added to the account."""
     cancelled_minor: int = 0
     """The debits among these writes that may have been cancelled."""
-    least_spent_minor: int = 0
-    """The debits that the last record proves, even if `amounts` has none."""
+    counted_debits_minor: int = 0
+    """The debits that the last record counts, even if `amounts` has none."""
+    overstated_minor: int = 0
+    """What `change_minor` lacks, if the last record rules out the clone's record from which it is measured."""
 
     @property
     def credit_minor(self) -> int:
         """The sum of the credits, or the least that explains the change of the balance if that sum is unknown."""
         if self.amounts.credited_minor is not None:
             return self.amounts.credited_minor
-        return max(0, self.change_minor + self.least_spent_minor)
+        return max(0, self.change_minor + self.counted_debits_minor)
 
     @property
     def data(self) -> bytes:
@@ -174,7 +177,8 @@ def search_history(
             is_filled=_is_filled(location.extent, coverage.open_seq, is_aborted=is_aborted),
             posted_minor=coverage.posted_minor,
             cancelled_minor=possibly_cancelled_minor(aborted_writes, location.start, record),
-            least_spent_minor=least_spent(record, branch) if location.extent.first_seq < record.seq else 0,
+            counted_debits_minor=counted_debits(record, branch) if location.extent.first_seq < record.seq else 0,
+            overstated_minor=overstated_fall(record, branch),
         )
 
 

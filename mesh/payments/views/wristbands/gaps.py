@@ -101,24 +101,37 @@ def gap_ending_at(shown: KnownRecord, known: Collection[KnownRecord]) -> Gap:
     return Gap(before.seq + 1, shown.seq, spent, credited)
 
 
-def least_spent(shown: KnownRecord, known: Iterable[KnownRecord]) -> int:
-    """Return a lower bound for the debits in the gap that ends at `shown`, whichever known record it begins at.
+def counted_debits(shown: KnownRecord, known: Iterable[KnownRecord]) -> int:
+    """Return the debits that `shown` counts for the gap that it ends, even if a clone or a renewal hides the totals.
 
     The record counts all debits since the limits were renewed. Only a record from after that renewal can have some too.
     Below, the limits were renewed within the gap, and 12.00 was spent afterwards:
 
     >>> issued = KnownRecord(b"a" * 16, seq=1, balance=5000, spent=0, parent=NO_PARENT)
     >>> shown = KnownRecord(b"e" * 16, seq=5, balance=5300, spent=1200, parent=b"d" * 8, allowance_seq=2)
-    >>> least_spent(shown, [issued, shown])
+    >>> counted_debits(shown, [issued, shown])
     1200
     """
     since_renewal = (record for record in known if shown.allowance_seq == record.allowance_seq < record.seq < shown.seq)
-    return shown.spent - max((record.spent for record in since_renewal if record.spent <= shown.spent), default=0)
+    return shown.spent - record_before(shown, (record for record in since_renewal if record.spent <= shown.spent)).spent
 
 
 def balance_fall(shown: KnownRecord, known: Iterable[KnownRecord]) -> int:
     """Return the net amount by which the balance fell in the gap that ends at `shown`; negative if it rose."""
     return record_before(shown, known).balance - shown.balance
+
+
+def overstated_fall(shown: KnownRecord, known: Collection[KnownRecord]) -> int:
+    """Return by how much :func:`balance_fall` is too high, because it begins at a clone's record that is too rich.
+
+    If the gap's first write renewed the limits, the balance cannot have fallen by more than `shown` has spent.
+    """
+    before = record_before(shown, known)
+    if not before.seq == shown.allowance_seq < shown.seq - 1:
+        return 0
+    balances = (record.balance for record in known if record.seq == before.seq)
+    fitting = (balance for balance in balances if balance - shown.balance <= shown.spent)
+    return before.balance - max(fitting, default=before.balance)
 
 
 def record_before(shown: KnownRecord, known: Iterable[KnownRecord]) -> KnownRecord:
