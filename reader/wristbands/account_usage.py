@@ -101,18 +101,14 @@ def _is_known(cards: WristbandsView, record: WristbandRecord) -> bool:
 
 def _excess_minor(cards: WristbandsView, record: WristbandRecord) -> int:
     """Return what a record shows above the apparent balance of its account (spec/money.md, "Balances")."""
-    if _changes_only_by_taps(cards, record.card) and not _has_unproven_copy(cards, record):
+    if _changes_only_by_taps(cards, record.card) and not _may_have_unproven_copy(cards, record.card):
         return 0
     return max(0, record.balance - balance_at_reader(cards, record).apparent_minor)
 
 
-def _has_unproven_copy(cards: WristbandsView, record: WristbandRecord) -> bool:
-    """Return True if a logged record shows that a copy has spent from the account, although no case can open yet."""
-    account = cards.account(record.card)
-    if record.balance <= account.balance_minor or account.conflicts:
-        return False
-    is_sighted = any(seen.startswith(record.encode()) for seen in cards.seen_records(record.card))
-    return is_sighted and not fits_history(cards, record)
+def _may_have_unproven_copy(cards: WristbandsView, card: bytes) -> bool:
+    """Return True if a logged record lacks its tap. It may show that a copy has spent, although no case is open."""
+    return bool(cards.seen_records(card)) and not cards.account(card).conflicts
 
 
 def _changes_only_by_taps(cards: WristbandsView, card: bytes) -> bool:
