@@ -122,16 +122,23 @@ def balance_fall(shown: KnownRecord, known: Iterable[KnownRecord]) -> int:
 
 
 def overstated_fall(shown: KnownRecord, known: Collection[KnownRecord]) -> int:
-    """Return by how much :func:`balance_fall` is too high, because it begins at a clone's record that is too rich.
+    """Return by how much :func:`balance_fall` is too high, or too low, because it begins at a clone's record.
 
     If the gap's first write renewed the limits, the balance cannot have fallen by more than `shown` has spent.
     """
-    before = record_before(shown, known)
-    if not before.seq == shown.allowance_seq < shown.seq - 1:
+    renewed_seq = shown.allowance_seq
+    starts = [record for record in known if record.seq == renewed_seq]
+    # A later record that lacks this renewal is on another copy.
+    is_renewal_known = any(record.allowance_seq == renewed_seq < record.seq < shown.seq for record in known)
+    if len(starts) < 2 or is_renewal_known or renewed_seq >= shown.seq - 1:
         return 0
-    balances = (record.balance for record in known if record.seq == before.seq)
-    fitting = (balance for balance in balances if balance - shown.balance <= shown.spent)
-    return before.balance - max(fitting, default=before.balance)
+    before = record_before(shown, known)
+    if is_parent(shown.parent, before.hash):
+        return 0
+    fitting = [record for record in starts if record.balance - shown.balance <= shown.spent]
+    # It would take a further copy for the gap to begin at a record that has another child.
+    childless = [record for record in fitting if not any(is_parent(other.parent, record.hash) for other in known)]
+    return before.balance - max((record.balance for record in childless or fitting), default=before.balance)
 
 
 def record_before(shown: KnownRecord, known: Iterable[KnownRecord]) -> KnownRecord:
