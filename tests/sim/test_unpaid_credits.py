@@ -165,6 +165,51 @@ def test_gap_does_not_begin_at_a_clones_record_that_is_too_rich(guest, manager):
     assert Excuse.UNKNOWN_OPERATION not in outcome.excused
 
 
+@pytest.mark.parametrize("manager", [" hurried", ""], ids=["hurried", "informed"])
+@pytest.mark.parametrize("guest", ["", "Bob."], ids=["signed", "unsigned"])
+def test_gap_does_not_begin_on_the_branch_that_a_clone_continued(guest, manager):
+    story = f"{FORKED} buy@B=7 top_up@B=20 top_up@B=5 buy=1 lose@B thief.buy@C=2"
+    story = " ".join(guest + word for word in story.split())
+    with after(story) as festival:
+        confirm_and_count(festival)
+        assert posted_for_gaps(festival) == (7, 25)
+    close(story + manager)
+
+
+@pytest.mark.parametrize("manager", [" hurried", ""], ids=["hurried", "informed"])
+@pytest.mark.parametrize(
+    "story",
+    [
+        "top_up=50 copy partition@B thief.buy buy@B buy@B check_balance",
+        "top_up=50 copy partition@B buy@B buy@B lose@B check_balance revoke thief.buy",
+        "top_up=50 copy partition@B thief.buy=2 buy@B buy@B buy@B check_balance buy=1",
+    ],
+    ids=["clone first", "sighting first", "after a further sale"],
+)
+def test_reader_deducts_a_clones_sale_that_only_a_sighting_reveals(story, manager):
+    close(story + manager)
+
+
+def test_clones_sales_are_credited_if_the_guests_link_starts_between_them():
+    story = "top_up=50 copy partition@B thief.buy buy_cups@B thief.buy top_up@B buy@B lose@B check_balance buy"
+    outcome = close(" ".join(f"Bob.{word}" for word in story.split()))
+    assert Excuse.UNREIMBURSED_THEFT not in outcome.excused
+
+
+def test_lost_tills_void_has_two_histories():
+    """The till voids its sale of 10.00, or takes 10.00 for a top-up."""
+    evidence = []
+    for credit, excused in (("void_sale@B", 10_00), ("top_up@B", 0)):
+        story = f"top_up=50 partition@B buy@B {credit} lose@B check_balance"
+        with after(story) as festival:
+            confirm_and_count(festival)
+            evidence.append(known_records(festival))
+            assert (posted_for_gaps(festival), payable(festival)) == ((10, 10), 50)
+        for manager in (" hurried", ""):
+            assert close(story + manager).excused.get(Excuse.UNKNOWN_OPERATION, 0) == excused
+    assert evidence[0] == evidence[1]
+
+
 def test_gap_after_a_fork_has_two_histories():
     """The guest's chip has 40.00 and the clone 45.00, and the lost till sells for 4.00. Or conversely, and 9.00."""
     evidence = []

@@ -130,7 +130,10 @@ class Case:
         stored = (tap.transaction for tap in list_taps(self._source, self.card))
         taps = [tap for tap in stored if tap.tap_id in self._counters.deals]
         disowned = {tap.written: tap for tap in taps if self._is_disowned(tap)}
-        return [tap for tap in disowned.values() if tap.consumed not in disowned]
+        # A link for the guest's missing taps can start at a clone's record, which ends the run with a case.
+        cases = cases_of(self._source, self.card)
+        forks = {case.conflict.consumed for case in cases if any(map(self._is_guests, case.branches))}
+        return [tap for tap in disowned.values() if tap.consumed not in disowned or tap.consumed in forks]
 
     def _is_disowned(self, tap: Transaction) -> bool:
         """A missing tap is listed under the id of the tap that read it, but may be the guest's own."""

@@ -30,7 +30,8 @@ def check_sales(festival: Festival, tolerance: Tolerance, journal: EventJournal)
         return sum(minor for name, minor in journal.balances().items() if parent_of(name) in accounts)
 
     takings = ledger.reports.takings().total()
-    expect("the sales", takings.turnover_minor, _price(sales) - tolerance.taken_for_payouts())
+    sold = _price(sales) - tolerance.taken_for_payouts()
+    expect("the sales", takings.turnover_minor, sold, doubt + tolerance.voids_taken_for_top_ups())
     # A lost till's credit counts as a top-up, whoever its trader is.
     as_top_ups = {deal: excuse for deal, excuse in tolerance.for_drawers().items() if deal in credited}
     expect(

@@ -76,6 +76,13 @@ class Tolerance:
             cents += swapped
         return cents
 
+    def voids_taken_for_top_ups(self) -> Margin:
+        """A lost till's void leaves the same record as a top-up, so the sale may stay in its trader's turnover."""
+        tills = {device.name for device in self._festival.missing if device.is_till}
+        voids = (void for sale in self._truth.deals() for void in sale.voids if void.place in tills)
+        uncovered = set(self.without_receipt(voids)).difference(self.for_organiser())
+        return Excuse.UNKNOWN_OPERATION.up_to(total(void for void in uncovered if void.flow is Flow.GOODS))
+
     def without_receipt(self, deals: Iterable[Deal]) -> list[Deal]:
         """Return the taps of which the books may not know what they were for."""
         return [deal for deal in deals if deal.wristband and not self._truth.is_trusted(deal, self._office)]
