@@ -46,6 +46,16 @@ def find_open_approvals(
     ]
 
 
+def find_released_approvals(views: DeviceViews, only: Collection[bytes] | None = None) -> list[OpenApproval]:
+    """Return the lost tills' approvals that were released, although their taps may have been made."""
+    tills = lost_tills(views)
+    return [
+        OpenApproval(approval, _device_name(views, approval), _find_lost_till(views, tills, approval))
+        for approval in views.approvals.released_unused({key_id(till.log_key) for till in tills})
+        if only is None or approval.card in only
+    ]
+
+
 def _find_lost_till(
     views: DeviceViews, tills: Iterable[DeviceCertificate], approval: Approval
 ) -> DeviceCertificate | None:

@@ -9,6 +9,7 @@ from gateway.office.text.payouts import describe_hold
 from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind
 from mesh.office.adjustments.missing_taps import plan_missing_taps
+from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import plan_closing
 from mesh.office.payouts import holds
 from mesh.office.payouts.doubted_claims import OWNERS_DAYS
@@ -24,8 +25,8 @@ from tests.simulators.people.money.scenes import after, play
 DAY_MS = 86_400_000
 
 
-def settle(event):
-    plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings())
+def settle(event, changes=None):
+    plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings(), Answers(changes=changes or {}))
     for kind, body in plan.entries:
         event.venue.publish(kind, body)
     event.venue.sync()
@@ -209,6 +210,51 @@ def test_released_replacement_is_held_if_its_rejected_credit_is_accepted_later()
         (held,) = plan_run(event.office, event.claims).held
         assert (held.amount_minor, held.reasons) == (30_00, (ClaimHold.POSSIBLE_REPLACEMENT,))
         assert paid_euros(event) == 30 + 10  # The purchase was declined, and no device has read Bob's second top-up.
+
+
+RESERVED = {
+    "payout": ("top_up=300 pay_out@B!x lose@B write_off#1", "paid", 0, 300),
+    "replacement": (f"{APPROVED} lose@B buy=5 write_off#1", "replaced", 300, 600),
+}
+"""The story, the outcome if the tap was made, and the totals with and without it."""
+
+
+def owed_euros(event):
+    return read_journal(event.office).summary.owed_to_guests_minor / 100
+
+
+@pytest.mark.parametrize("is_made", [True, False])
+@pytest.mark.parametrize(("story", "made", "short", "whole"), RESERVED.values(), ids=RESERVED)
+def test_corrected_totals_decide_a_reservation_again(story, made, short, whole, is_made):
+    with after(story) as event:
+        close(event)
+        enter_totals(event, whole if is_made else short)
+        assert [row.chosen for row in settle(event).outcomes] == ["release" if is_made else made]
+        before = owed_euros(event)
+        enter_totals(event, short if is_made else whole)
+        assert [row.chosen for row in settle(event).outcomes] == [made if is_made else "cancel"]
+        assert owed_euros(event) == before + (-300 if is_made else 300)
+        assert not settle(event).outcomes
+
+
+@pytest.mark.parametrize("is_made", [True, False])
+@pytest.mark.parametrize(("story", "made", "short", "whole"), RESERVED.values(), ids=RESERVED)
+def test_managers_choice_against_the_count_stands(story, made, short, whole, is_made):
+    with after(story) as event:
+        row = close(event).outcomes[-1]
+        enter_totals(event, whole if is_made else short)
+        assert [one.chosen for one in settle(event, {row.id: made if is_made else "release"}).outcomes] == [
+            made if is_made else "release"
+        ]
+        assert not settle(event).outcomes
+
+
+@pytest.mark.parametrize(("received", "chosen"), [(0, "paid"), (100, "open")])
+def test_count_that_lacks_both_reserved_payouts_decides_both(received, chosen):
+    with after("top_up=300 Bob.top_up=200 Bob.pay_out@B!x pay_out@A!x lose@A lose@B write_off#1") as event:
+        close(event)
+        enter_totals(event, received)
+        assert [row.chosen for row in settle(event).outcomes] == [chosen, chosen]
 
 
 def test_two_reserved_payouts_are_not_released_while_both_are_missing():

@@ -1,158 +1,29 @@
 """The standard outcomes of what else holds a balance back (spec/closing.md, "Held balances").
 
-* An online check reserves money until its tap arrives. If none ever does, the guest gets it back: no entry charged it.
-* But a lost till's approved replacement has happened if a new wristband shows its credit, and the count lacks it.
 * Ticket credit that was loaded twice, or cancelled, is taken back as far as the balance goes. Nobody paid for it.
 * A manager's correction is cancelled once the tap that it stood for has arrived, so that the money counts once.
-
-The hardest case is a payout at a till that then dies. The till reserves a guest's whole 80.00, and its disk is lost.
-If the cash left the drawer, releasing the 80.00 pays it twice. If it did not, charging it robs the guest. Only the
-treasurer's count can tell, so the row is left open until that is entered. It is a payout if just 80.00 is missing.
 """
 
-import hashlib
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from mesh.core.kinds import Kind
-from mesh.messages import _, sentences
-from mesh.office.approvals import awaits_payout, find_open_approvals, may_be_paid_out
-from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope, as_entries
-from mesh.office.lost_till_money import Shortages, is_short_by, may_lack, possible_replacements, repayment_subject
+from mesh.messages import _
+from mesh.office.closing.outcome import Answers, Outcome, Scope, as_entries
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.charges import draft_ticket_charge
-from mesh.office.traders.lost_tills import LOST_PAYOUT_NOTE
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
-from mesh.payments.formats.approval import Approval
+from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.formats.ticket_code import ticket_number
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.stale_adjustments import stale_adjustments
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.stand_ins import as_stand_in, find_arrivals, is_stand_in
 from mesh.payments.views.tickets.duplicates import all_duplicates, duplicates_on
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
-from mesh.payments.views.wristbands.number import wristband_number
 
-_OTHER_SHORTAGE: Final = _("The count lacks another amount, so a manager must choose.")
 _IN_DOUBT: Final = _("Adjustments that later entries put in doubt")
-
-
-def reservation_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
-    money = event_config(holdings.views).currency.format
-    for reserved in find_open_approvals(holdings.views, only=only):
-        approval = reserved.approval
-        row_id = reservation_id(approval)
-        row = Outcome(
-            id=row_id,
-            topic=_("Reserved amounts"),
-            card=approval.card,
-            detail=_("{device} reserved {amount}, but no entry uses it.").format(
-                device=reserved.device_name, amount=money(approval.amount_minor)
-            ),
-            options={"release": _("Release it to the guest")},
-            chosen="release",
-            entries=[(Kind.APPROVAL_RELEASE, approval.encode_release())],
-            explains=[Hold.RESERVED],
-        )
-        till = reserved.lost_till
-        if till is not None and may_be_paid_out(holdings, reserved):
-            payout = _draft_lost_payout(holdings, approval, till.serial)
-            row = _with_debit(holdings, row, answers, ("paid", "The till paid it out in cash"), payout)
-        elif till is not None and (credit := _find_replacement(holdings, approval, till.serial)):
-            text = _("It was approved to replace this wristband, and {number} shows that credit.")
-            row = replace(row, detail=sentences(row.detail, text.format(number=wristband_number(credit.card))))
-            option = "replaced", "Take it from the old wristband"
-            row = _with_debit(holdings, row, answers, option, _draft_repayment(holdings, approval, credit), credit)
-        elif awaits_payout(holdings, reserved):
-            # Only a wristband's page gets here, because the closing waits for that till. It must promise no release.
-            doubt = _("If that till is written off, the organiser must choose whether it paid this out in cash.")
-            row = replace(row, detail=sentences(row.detail, doubt), chosen=OPEN, entries=())
-        yield row
-
-
-def _with_debit(
-    holdings: Holdings,
-    row: Outcome,
-    answers: Answers,
-    option: tuple[str, str],
-    debit: ManagerAdjustment,
-    credit: ManagerAdjustment | None = None,
-) -> Outcome:
-    """Add the option that a reservation's tap was made, and choose by the count. Equal amounts alone prove no tap."""
-    amount_minor, shortage_minor = -debit.top_ups_minor, Shortages(holdings).beside(credit or debit)
-    if shortage_minor is not None and is_short_by(shortage_minor, amount_minor):
-        standard = option[0]
-    elif shortage_minor is not None and not may_lack(shortage_minor, amount_minor):
-        standard = "release"
-    else:  # Releasing it could pay it twice, and other mistakes or unseen top-ups may be in that shortage.
-        standard = OPEN
-        hint = _("The treasurer's count decides this.") if shortage_minor is None else _OTHER_SHORTAGE
-        row = replace(row, detail=sentences(row.detail, hint))
-    options = {OPEN: _("Leave open"), option[0]: option[1], **row.options}
-    row = replace(row, options={standard: options[standard], **options}, chosen=answers.changes.get(row.id, standard))
-    if row.chosen == OPEN:
-        return replace(row, entries=())
-    if row.chosen == "release":
-        return row
-    return replace(row, entries=[*row.entries, *as_entries([debit])], guest_minor=debit.wristband_minor)
-
-
-def _find_replacement(holdings: Holdings, approval: Approval, serial: int) -> ManagerAdjustment | None:
-    """Return the first credit that an approved reissue wrote. Without one, the till may have died before the tap."""
-    corrections = holdings.views.cards.adjustments(Reason.CORRECTION, only=[approval.card])
-    is_repaid = any(body.serial == serial and body.top_ups_minor < 0 for body, *_position in corrections)
-    if not approval.is_reissue or is_repaid:
-        return None
-    fitting = []
-    for credit in possible_replacements(holdings.views):
-        further_minor = credit.top_ups_minor - approval.amount_minor
-        may_include_top_up = credit.gap is not None and credit.gap.last_seq > 1
-        if credit.serial in {serial, None} and (further_minor == 0 or (further_minor > 0 and may_include_top_up)):
-            fitting.append(credit)
-    return min(fitting, key=lambda credit: credit.top_ups_minor, default=None)
-
-
-def _draft_repayment(holdings: Holdings, approval: Approval, credit: ManagerAdjustment) -> ManagerAdjustment:
-    """Undo the top-up, for which the till took no money. The venue bears what the old wristband no longer has."""
-    left_minor = max(0, holdings.views.cards.account(approval.card).balance_minor)
-    return ManagerAdjustment(
-        reason=Reason.CORRECTION,
-        subject=repayment_subject(credit),
-        card=approval.card,
-        wristband_minor=-min(left_minor, approval.amount_minor),
-        serial=credit.serial,
-        top_ups_minor=-approval.amount_minor,
-        trader=credit.trader,
-        night=credit.night,
-        note=f"Replaced by {wristband_number(credit.card)} at a lost till",
-    )
-
-
-def reservation_id(approval: Approval) -> str:
-    return _digest(approval).hex()[:12]
-
-
-def _digest(approval: Approval) -> bytes:
-    return hashlib.sha256(approval.encode_release()).digest()[:HASH_PREFIX_BYTES]
-
-
-def _draft_lost_payout(holdings: Holdings, approval: Approval, serial: int) -> ManagerAdjustment:
-    """Return the payout that a till may have made just before it died."""
-    return ManagerAdjustment(
-        reason=Reason.CORRECTION,
-        subject=_digest(approval),
-        card=approval.card,
-        wristband_minor=-approval.amount_minor,
-        serial=serial,
-        top_ups_minor=-approval.amount_minor,
-        night=current_night(find_nights(holdings.views)).number,
-        note=LOST_PAYOUT_NOTE,
-    )
 
 
 def ticket_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:

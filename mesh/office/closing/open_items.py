@@ -21,8 +21,8 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.messages import _, sentences
 from mesh.office.closing.cases import unreimbursed_spending
-from mesh.office.closing.held_balances import reservation_id
 from mesh.office.closing.outcome import Scope
+from mesh.office.closing.reservations import reservation_id
 from mesh.office.closing.untrusted_sales import withheld_sales
 from mesh.office.payouts.planning import event_config
 from mesh.office.traders.book import TraderBook

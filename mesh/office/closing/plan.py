@@ -29,10 +29,11 @@ from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.carry_over import carry_over_outcomes
 from mesh.office.closing.cases import case_outcomes
 from mesh.office.closing.cups_after_cutoff import cup_outcomes
-from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, stand_in_outcomes, ticket_outcomes
+from mesh.office.closing.held_balances import stale_outcomes, stand_in_outcomes, ticket_outcomes
 from mesh.office.closing.interrupted_taps import interrupted_tap_outcomes
 from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, guest_items
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
+from mesh.office.closing.reservations import reservation_outcomes
 from mesh.office.closing.taps import missing_tap_outcomes
 from mesh.office.closing.unpaid_credits import unpaid_credit_outcomes
 from mesh.office.closing.untrusted_sales import untrusted_sales_outcomes
