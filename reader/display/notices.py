@@ -180,7 +180,7 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("You already have your allowance."),
     ),
     TapNotice.TOP_UP_COMPLETED: NoticeStyle(
-        _("Tap the wristband again: the {order} was interrupted, and is now in its account."),
+        _("Tap the wristband again: the {order} was interrupted, and has been credited."),
         _("TAP AGAIN"),
         _("Please tap your wristband again."),
     ),

@@ -12,13 +12,14 @@ import hmac
 from functools import partial
 from typing import Final, NamedTuple
 
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Operation, Role
 from mesh.messages import _, join
 from mesh.office.location import is_stall_directory
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.running.device import Device
 from mesh.payments.views.config.override_pin import is_override_pin, replacement_pin
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from reader.register.access_codes import check_access_code
 from reader.register.drawer import RegisterError, WrongPin
 from reader.register.permissions import PinNeeded
@@ -63,6 +64,12 @@ async def clear_replacement(device: Device, card: bytes, proof: Proof, counter: 
     """Raise `RegisterError` unless the wristband may be replaced. `command` is the order without its proof."""
     config, blocks = device.venue.document(), device.views.blocks.in_force(card, device.cards)
     is_stall = is_stall_directory(device.identity.directory)
+    if counter.is_offline and not is_stall and _is_unsettled_override(device, card):
+        text = _(
+            "try again when this till is online: this wristband is itself a replacement that was made offline. "
+            "Nothing was changed"
+        )
+        raise RegisterError(text)
     is_proven = not blocks and _is_chip_presented(card, counter)
     if proof.code and not blocks:
         check_access_code(device, card, proof.code)
@@ -86,6 +93,17 @@ async def clear_replacement(device: Device, card: bytes, proof: Proof, counter: 
     if not is_proven and not is_exempt:
         raise _ask_for_proof(card, command)
     return Clearance(is_owner_confirmed=bool(blocks))
+
+
+def _is_unsettled_override(device: Device, card: bytes) -> bool:
+    """Return True if a PIN moved the balance here, and the ledger lacks that. Each further move could be spent too."""
+    views, cards = device.views, device.cards
+    if not any(Role.SETTLEMENT in other.roles for other in views.devices.all()):
+        return False  # No acknowledgement would ever come.
+    unapproved, is_settled = views.overrides.unapproved(), views.receipts.covers
+    moves = (tap for old in cards.replaced_by_reissue(card) for tap in outgoing_reissues(cards.account(old)))
+    by_pin = (tap for tap in moves if (cards.log_id(tap), tap.tap_id) in unapproved)
+    return not all(is_settled(cards.log_id(tap), tap.seq) for tap in by_pin)
 
 
 def _is_chip_presented(card: bytes, counter: AtCounter) -> bool:

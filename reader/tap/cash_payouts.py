@@ -52,7 +52,7 @@ def sync_before(payout: Basket, presented: PresentedWristband, account_minor: in
     record = presented.record
     if account_minor is None or record is None:
         return None
-    if account_minor <= record.balance:
+    if account_minor - presented.settlement.holds.from_payouts_minor <= record.balance:
         return None
     about = record.encode()
     return Basket(Operation.REISSUE, account_minor, _sync_tap_id(payout, about), about=about, card=presented.card)

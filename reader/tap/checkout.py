@@ -290,7 +290,8 @@ class Checkout:
         )
 
     def _usable_after(self, intent: Intent) -> int:
-        read = record_of(intent.witness) if intent.witness else None
+        # A balance sync changes only the chip, so the record that it read says nothing about the result.
+        read = record_of(intent.witness) if intent.witness and intent.operation is not Operation.REISSUE else None
         return self._venue.usable_after(read, record_of(intent.written))
 
     def _remainder_after(self, intent: Intent) -> events.Remainder:

@@ -103,7 +103,7 @@ class TapVenue(Protocol):
         ...
 
     def usable_after(self, read: WristbandRecord | None, written: WristbandRecord) -> int:
-        """Return the balance to show after a tap. `read` is None for a blank wristband."""
+        """Return the balance to show after a tap. `read` is None for a blank wristband and for a balance sync."""
         ...
 
     def shortfall_after(self, read: WristbandRecord, written: WristbandRecord) -> int:

@@ -58,7 +58,12 @@ from reader.wristbands.replacement import later_balance
 from reader.wristbands.statement import MiniStatement, mini_statement
 from reader.wristbands.stolen_keys import may_be_forged, missing_signer
 from reader.wristbands.terms import VenueTerms
-from reader.wristbands.unlogged_records import balance_at_reader, is_unposted_write, unexplained_records
+from reader.wristbands.unlogged_records import (
+    balance_at_reader,
+    held_on_chip_minor,
+    is_unposted_write,
+    unexplained_records,
+)
 
 NO_CURRENCY: Final = Currency("?", 2)
 """Placeholder until the venue configuration arrives. No order is accepted before then."""
@@ -126,7 +131,12 @@ class VenueViews:
         return mini_statement(presented, self._views.cards, self.name_of, partial(writer_name, self._views))
 
     def usable_after(self, read: WristbandRecord | None, written: WristbandRecord) -> int:
-        return usable_after(self._views.cards, read, written)
+        card = written.card
+        held_minor = self._duplicate_minor(card) + replacement_holds(self._views, card).from_purchases_minor
+        return usable_after(self._views.cards, read, written, held_minor)
+
+    def _duplicate_minor(self, card: bytes) -> int:
+        return sum(duplicate.open_minor for duplicate in held_duplicates(self._views.tickets, card))
 
     def shortfall_after(self, read: WristbandRecord, written: WristbandRecord) -> int:
         return shortfall_after(self._views.cards, read, written)
@@ -195,7 +205,8 @@ class VenueViews:
             needs_ledger=not self._is_stall,
             later_balance=partial(later_balance, self._views, record),
             may_be_paid_by_bank=self._may_be_paid_by_bank,
-            duplicate_minor=sum(duplicate.open_minor for duplicate in held_duplicates(self._views.tickets, card)),
+            duplicate_minor=self._duplicate_minor(card),
+            held_on_chip_minor=partial(held_on_chip_minor, cards, record),
             shares_credit=partial(shares_credit, self._views.tickets, card),
             may_have_duplicate=partial(may_have_unseen_duplicate, self._views, card),
             has_stale_correction=partial(has_stale_correction, self._views, card),

@@ -16,7 +16,7 @@ from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.gap_search import HistoryGap
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.view import WristbandsView
-from reader.wristbands.unlogged_records import balance_at_reader
+from reader.wristbands.unlogged_records import balance_at_reader, held_on_chip_minor
 
 _DEBITS: Final = frozenset({Operation.SALE, Operation.PAYOUT, CORRECTED})
 """A correction stands for the torn sales that it undoes, which have no entries."""
@@ -74,13 +74,15 @@ def deduction_at(cards: WristbandsView, earlier: WristbandRecord) -> int:
     return min(earlier.balance, _excess_minor(cards, newest))
 
 
-def usable_after(cards: WristbandsView, read: WristbandRecord | None, written: WristbandRecord) -> int:
-    """Return the usable balance after a tap, whether or not the views have its entry yet."""
-    if _changes_only_by_taps(cards, written.card):
+def usable_after(
+    cards: WristbandsView, read: WristbandRecord | None, written: WristbandRecord, held_minor: int = 0
+) -> int:
+    """Return what can be spent after a tap, whether or not the views have its entry yet."""
+    if not held_minor and _changes_only_by_taps(cards, written.card):
         return written.balance
     # A tap changes the record and the account alike, and an unknown record would cost a search for gaps.
     known = written if read is None or _is_known(cards, written) else read
-    return max(0, written.balance - _excess_minor(cards, known))
+    return max(0, written.balance - _excess_minor(cards, known) - held_on_chip_minor(cards, known, held_minor))
 
 
 def shortfall_after(cards: WristbandsView, read: WristbandRecord, written: WristbandRecord) -> int:

@@ -246,7 +246,8 @@ def _totals_under_caps(
 
 def _with_shortfall(refusal: TapRefusal, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal:
     """Say so if the quoted balance is too low, as after a cancelled sale that had reached the chip."""
-    shortfall_minor = (presented.settlement.exact_minor() or 0) - presented.usable_minor
+    settlement = presented.settlement
+    shortfall_minor = (settlement.exact_minor() or 0) - settlement.held_minor - presented.usable_minor
     if shortfall_minor <= 0:
         return refusal
     advice = _("The wristband lacks {amount} until a till uses Sync balance.")

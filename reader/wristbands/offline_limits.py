@@ -125,6 +125,8 @@ class SettlementStatus:
     """Looks up whether the office can make payout runs now, which only payouts and reissues need."""
     duplicate_minor: int = 0
     """The part of the balance that is a ticket's duplicate credit, and that no manager has charged yet."""
+    held_on_chip_minor: Callable[[int], int] = field(default=lambda held_minor: held_minor, compare=False, repr=False)
+    """Looks up how much of a hold on the account the record shows. A replacement's chip lacks what was held back."""
     shares_credit: Callable[[], bool] = field(default=lambda: False, compare=False, repr=False)
     """Looks up whether it has either side of such a duplicate. A till that lacks this side may pay out the other."""
     may_have_duplicate: Callable[[int], bool] = field(default=lambda balance_minor: False, compare=False, repr=False)
@@ -145,6 +147,11 @@ class SettlementStatus:
             unsettled_taps=self.unsettled_taps + len(debits_minor),
             reserved_minor=self.reserved_minor + sum(debits_minor),
         )
+
+    @property
+    def held_minor(self) -> int:
+        """The part of the account that no purchase may take."""
+        return self.duplicate_minor + self.holds.from_purchases_minor
 
     @property
     def available_minor(self) -> int | None:

@@ -54,4 +54,4 @@ class PresentedWristband:
     @property
     def free_minor(self) -> int:
         """The usable balance, without duplicate ticket credit, and without what a previous wristband has spent."""
-        return max(0, self.usable_minor - self.settlement.duplicate_minor - self.settlement.holds.from_purchases_minor)
+        return max(0, self.usable_minor - self.settlement.held_on_chip_minor(self.settlement.held_minor))

@@ -105,7 +105,7 @@ def mini_statement(
         lines=tuple(lines[data] for data in newest_first[:LINES_SHOWN]),
         account_minor=account.balance_minor,
         sides=side_lines(wristbands, card, name_of),
-        shortfall_minor=_shortfall(view.record, wristbands)
+        shortfall_minor=max(0, _shortfall(view.record, wristbands) - presented.settlement.held_minor)
         if (logged or account.adjustments) and isinstance(view, ValidWristband)
         else 0,
         signed_record=view.sealed if isinstance(view, ValidWristband) else b"",

@@ -53,6 +53,17 @@ def balance_at_reader(cards: WristbandsView, current: WristbandRecord) -> Wristb
     return compute_balance(cards, current.card, witnesses_in_memory(cards, current.card, [current]))
 
 
+def held_on_chip_minor(cards: WristbandsView, current: WristbandRecord, held_minor: int) -> int:
+    """Return the part of a hold that a record shows. What the account has beyond the record covers the hold first."""
+    if not held_minor:
+        return 0  # The usual tap has no time for a search for gaps.
+    balance = balance_at_reader(cards, current)
+    # A credit whose entry is missing may be a balance sync, which has put that money on the chip.
+    synced_minor = sum(gap.credit_minor for gap in balance.gaps if not gap.is_filled)
+    off_chip_minor = max(0, balance.available_minor - synced_minor - current.balance)
+    return max(0, held_minor - off_chip_minor)
+
+
 def witnesses_in_memory(
     cards: WristbandsView, card: bytes, on_chip: Sequence[WristbandRecord]
 ) -> list[WitnessedRecord]:

@@ -127,7 +127,8 @@ def run(form: Submission) -> Done | Page:
     def show(plan: Plan) -> dict[str, Any]:
         texts = {"limit_lines": reports.limit_lines(plan), "no_payments": reports.no_payments_text(plan)}
         checks = describe_checks(plan.checks, plan.currency)
-        return context | texts | {"plan": reports.plan_document(plan), "checks": checks}
+        groups = {title: list(map(reports.held_fields, held)) for title, held in reports.held_groups(plan).items()}
+        return context | texts | {"plan": reports.plan_document(plan), "checks": checks, "held_groups": groups}
 
     def review(plan: Plan) -> bool:
         if can_sign := bool(plan.runs) and not plan.obstacles:

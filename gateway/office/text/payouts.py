@@ -13,7 +13,7 @@ from mesh.office.payouts.claim_checks import MANY_CLAIMS
 from mesh.office.payouts.claim_store import payer_values
 from mesh.office.payouts.directory import Exported
 from mesh.office.payouts.doubted_claims import OWNERS_DAYS
-from mesh.office.payouts.holds import REASON_TEXTS, ClaimHold, HeldBack, Reason
+from mesh.office.payouts.holds import BEYOND_BALANCE, REASON_TEXTS, ClaimHold, HeldBack, Reason
 from mesh.office.payouts.late_claims import LateClaim
 from mesh.office.payouts.payee import format_iban
 from mesh.office.payouts.payer import PAYER_FIELDS, Payer
@@ -190,9 +190,18 @@ def plan_lines(plan: Plan) -> Iterator[str]:
         format_section("To pay", totals_lines(amounts, plan.currency)) if amounts else [f"{no_payments_text(plan)}."],
         limit_lines(plan),
         check_lines(plan.checks, plan.currency),
-        held_lines("Held back", plan.held, plan.currency),
+        *(held_lines(title, held, plan.currency) for title, held in held_groups(plan).items()),
         [empty] if plan.nothing_due else [],
     )
+
+
+def held_groups(plan: Plan) -> dict[str, list[HeldBack]]:
+    """Group by heading. What is in no balance is not owed in the books, so it is not held back either."""
+    groups = defaultdict[str, list[HeldBack]](list)
+    for held in plan.held:
+        is_beyond = BEYOND_BALANCE.issuperset(held.reasons)
+        groups["In no balance, but may be owed" if is_beyond else "Held back"].append(held)
+    return dict(sorted(groups.items()))
 
 
 def no_payments_text(plan: Plan) -> str:

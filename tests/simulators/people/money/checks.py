@@ -103,23 +103,24 @@ def check_readers(festival: Festival, person: Person) -> None:
     ]
     uncounted = {one for one in doubted if one.is_cancelled or one in revoked or one in unread}
     uncounted |= {one for one in writes if one.is_voided_off_chip and missing}
-    most = min(on_chip, owed + on_copies + sum(max(0, one.amount) for one in doubted if one in writes))
-    least = min(on_chip, owed + sum(min(0, one.amount) for one in uncounted))
+    most = owed + on_copies + sum(max(0, one.amount) for one in doubted if one in writes)
+    least = owed + sum(min(0, one.amount) for one in uncounted)
     if Hold.PAYOUT_IN_DOUBT in payable.holds:  # A revoked manager's word stops the office, but no reader.
-        most = on_chip
+        most = max(most, on_chip)
     card = festival.counters.cards[chip.wristband]
     awaiting_charge = replacement_holds(festival.office.views, card).from_purchases_minor
     for reader in (one for one in venue.readers if not one.zone):
         if isinstance(screen := reader.preview(chip), Balance):
             shown, shortfall = screen.balance_minor, screen.account.shortfall_minor
             unpaid = awaiting_charge + sum(one.open_minor for one in held_duplicates(reader.views.tickets, card))
-            exact = max(0, min(on_chip, owed) - unpaid)
-            stale = Excuse.STALE_READER.within(Bounds(max(0, least - unpaid) - exact, max(0, most - unpaid) - exact))
+            exact = max(0, min(on_chip, owed - unpaid))
+            low, high = (max(0, min(on_chip, bound - unpaid)) for bound in (least, most))
+            stale = Excuse.STALE_READER.within(Bounds(low - exact, high - exact))
             message = (
                 f"{reader.name} shows {euros(shown)} + {euros(shortfall)} for {chip.name}, the office {euros(owed)}"
             )
             festival.require_within(shown - exact, stale, Assertion.BALANCES_AGREE, person.guest.name, message)
-            festival.require(shortfall in {0, owed - on_chip}, Assertion.BALANCES_AGREE, message)
+            festival.require(shortfall in {0, owed - unpaid - on_chip}, Assertion.BALANCES_AGREE, message)
 
 
 def check_guest_page(festival: Festival) -> None:

@@ -2,6 +2,7 @@
 
 from contextlib import closing
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
@@ -19,7 +20,10 @@ from mesh.payments.views.wristbands.reissues import record_after_reissue
 from reader.card import record_of
 from reader.display.panels import transient_panel
 from reader.orders.intent import Basket
+from reader.register.drawer import RegisterError
 from reader.register.last_top_up import find_last_top_up
+from reader.register.ownership import AtCounter, Proof, clear_replacement
+from reader.register.permissions import PinNeeded
 from reader.tap.events import Arm, TapNotice
 from reader.wristbands.offline_limits import Doubt
 from reader.wristbands.refusal import DeclineReason
@@ -233,3 +237,74 @@ def test_rest_of_a_balance_moves_onto_the_guests_own_replacement(site, till):
     till.is_online = False
     assert till.perform(new, Operation.REISSUE, 500, record_after_reissue(record)) == 500
     assert till.view.account(new.card).balance_minor == till.presented(new).record.balance == 1700
+
+
+def replace_twice_with_a_hold(site, till):
+    """Return a wristband whose chip has 150.00, and whose account has 300.00, of which 150.00 is held back."""
+    desk, old = site.reader("Desk"), site.top_up(till, 30_000)
+    second, third = site.world.chip(0), site.world.chip(0)
+    desk.is_online = False
+    assert desk.reissue(old, second) == till.pay_out(old) == 30_000
+    desk.is_online = True
+    site.sync()
+    assert till.perform(third, Operation.REISSUE, 15_000, till.view.taps(second.card)[-1][1]) == 15_000
+    site.sync()
+    return third
+
+
+def sync_balance(till, chip):
+    about = till.presented(chip).record.encode()
+    till.happens(Arm(Basket(Operation.REISSUE, 30_000, b"s" * 16, about, card=chip.card)))
+    assert [green.balance_minor for green in greens(till.hold(chip))] == [15_000]
+
+
+@pytest.mark.parametrize("is_synced", [False, True])
+def test_a_hold_is_deducted_once_from_a_second_replacement(site, till, is_synced):
+    bar = site.reader("Bar")
+    chip = replace_twice_with_a_hold(site, till)
+    if is_synced:
+        sync_balance(till, chip)
+        site.sync()
+    (shown,) = bar.hold(chip)
+    assert (shown.balance_minor, shown.account.shortfall_minor) == (15_000, 0)
+    for left_minor in 10_000, 5000, 0:
+        assert bar.pay(chip, 5000) and greens(bar.screens)[-1].balance_minor == left_minor
+        site.sync()
+    assert not bar.pay(chip, 1)
+
+
+@pytest.mark.parametrize("is_synced", [False, True])
+def test_a_payout_leaves_nothing_to_spend_beside_a_hold(site, till, is_synced):
+    bar = site.reader("Bar")
+    chip = replace_twice_with_a_hold(site, till)
+    bar.is_online = False
+    if is_synced:
+        sync_balance(till, chip)
+        site.sync()
+    assert till.pay_out(chip) == 15_000 and greens(till.screens)[-1].balance_minor == 0
+    assert till.presented(chip).record.balance == (15_000 if is_synced else 0)
+    assert bar.presented(chip).free_minor == 0
+
+
+def test_a_purchase_that_has_not_arrived_does_not_double_a_hold(site, till):
+    bar, other = site.reader("Bar"), site.reader("Other")
+    chip = replace_twice_with_a_hold(site, till)
+    assert other.pay(chip, 500)
+    assert bar.presented(chip).free_minor == 14_500
+
+
+async def test_an_offline_replacement_is_not_replaced_offline_until_the_ledger_has_it(site, till, tmp_path):
+    site.publish(Kind.DEVICE, site.service.certificate.der)
+    old, new = site.top_up(till, 2000), site.world.chip(0)
+    till.is_online, till.has_manager = False, True
+    assert till.reissue(old, new)
+    views = till.replica.views
+    device = SimpleNamespace(
+        views=views, cards=views.cards, venue=views.venue, identity=SimpleNamespace(directory=tmp_path)
+    )
+    replace_again = partial(clear_replacement, device, new.card, Proof(), AtCounter(is_offline=True), "reissue")
+    with pytest.raises(RegisterError, match="itself a replacement"):
+        await replace_again()
+    site.sync(till)
+    with pytest.raises(PinNeeded):
+        await replace_again()

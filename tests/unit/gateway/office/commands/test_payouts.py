@@ -154,6 +154,8 @@ def test_a_run_and_the_night_report_name_a_charge_for_a_voided_purchase(desk):
     assert [(one["amount_minor"], one["reasons"]) for one in desk.json("run")["held_back"]] == [
         (15_00, ["overcharged"])
     ]
+    assert "In no balance, but may be owed: 1 wristband, EUR 15.00" in (text := desk.run("run"))
+    assert "Held back" not in text
     with open_holdings(desk.venue / "manager") as holdings:
         assert any("EUR 15.00 too much" in one.text for one in night_report(holdings, 0).problems)
     trio.run(record_charge, desk.venue, old.card.hex(), None)
