@@ -306,6 +306,8 @@ class Intent:
 
     def as_unfinished(self) -> UnfinishedTap:
         """A blank wristband's top-up is listed as its issue. The office then knows that every other top-up is later."""
+        if self.is_owed:  # Its receipt has the goods and deposits, so it is neither a credit nor divided.
+            return UnfinishedTap(self.tap_id, Operation.VOID, self.amount_minor, self.card, deposits_minor=0)
         is_first_top_up = self.operation is Operation.TOP_UP and not self.witness
         operation = Operation.ISSUE if is_first_top_up else self.operation
         lines = () if self.order is None else self.order.content.lines
@@ -317,8 +319,7 @@ class Intent:
         return AbortedWrite(self.written[:RECORD_BYTES], change_minor)
 
     def abort_body(self) -> bytes:
-        named = self.tap_id if self.is_owed else self.written  # No record has the hash of a tap id.
-        return AbortBody(self.tap_id, record_hash(named)).encode()
+        return AbortBody(self.tap_id, record_hash(self.written)).encode()
 
 
 def _info(tap: Basket | Intent) -> OperationInfo:

@@ -5,7 +5,7 @@ However a sale is divided, its refunds sum exactly to it: the amounts in every l
 """
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from mesh.errors import LocalError
@@ -211,8 +211,7 @@ def open_payments(history: SaleHistory) -> tuple[OrderPayment, ...]:
     goods were paid with returned deposits.
     """
     payments = [_payment_of_tender(tender, history.taps) for tender in history.sale.tenders]
-    for tender in (tender for refund in history.refunds for tender in refund.tenders):
-        new = _payment_of_tender(tender, history.taps)
+    for new in (payment for refund in history.refunds for payment in _payments_of_refund(refund, history.taps)):
         rest = new.amount_minor
         for index, payment in reversed(list(enumerate(payments))):
             if payment.amount_minor * rest < 0 and _reverses(new, payment, history.taps):
@@ -225,8 +224,14 @@ def open_payments(history: SaleHistory) -> tuple[OrderPayment, ...]:
     return tuple(payments)
 
 
-def _payment_of_tender(tender: Tender, taps: Mapping[bytes, TapBody]) -> OrderPayment:
-    if tender.kind is not PaymentMethod.WRISTBAND:
+def _payments_of_refund(refund: SaleBody, taps: Mapping[bytes, TapBody]) -> Iterator[OrderPayment]:
+    """A final tap is stored with its receipt, so it cannot be lost. A last tender without one is an owed rest."""
+    for position, tender in enumerate(refund.tenders, 1):
+        yield _payment_of_tender(tender, taps, may_be_owed=position == len(refund.tenders))
+
+
+def _payment_of_tender(tender: Tender, taps: Mapping[bytes, TapBody], *, may_be_owed: bool = False) -> OrderPayment:
+    if tender.kind is not PaymentMethod.WRISTBAND or (may_be_owed and tender.reference not in taps):
         return OrderPayment(tender.kind, tender.amount_minor, tender.reference)
     if tender.reference not in taps:
         raise RegisterError(
@@ -240,6 +245,8 @@ def _reverses(refund: OrderPayment, payment: OrderPayment, taps: Mapping[bytes, 
         return False
     if refund.kind is not PaymentMethod.WRISTBAND:
         return refund.reference == payment.reference or not HANDLERS[refund.kind].is_token
+    if not refund.card:
+        return False  # An owed rest.
     if refund.amount_minor > 0:
         return refund.card == payment.card
     # The tender names a void of the tap or, if the refund was made in the ledger, the tap itself.

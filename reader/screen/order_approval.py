@@ -108,7 +108,7 @@ def unfinished_giveaways(state: TapState) -> Iterator[Giveaway]:
 
 def _unfinished(state: TapState) -> Iterator[CheckoutOrder | Basket | Intent]:
     """Yield everything that may still be committed without another order."""
-    taps: list[Basket | Intent | None] = [opened.intent for opened in state.open_intents]
+    taps: list[Basket | Intent | None] = [opened.intent for opened in state.open_intents if not opened.intent.is_owed]
     match state.phase:
         case Armed(basket=basket) | Idle(unpaid=basket):
             taps.append(basket)

@@ -1,8 +1,8 @@
 """Cancellation of a partially paid order or a started refund: rules 2 and 4 of :mod:`reader.tap.payment_flow`.
 
 Suppose that a guest is due 8.00, has 6.00 on a wristband, and leaves before the tap for the other 2.00. Nothing can be
-taken back, and the ledger can only abort a whole tap. So the 2.00 are *owed*: they become an unfinished tap, which
-blocks nothing. The wristband gets them if it returns. Otherwise the office credits them, like any other torn refund.
+taken back, and the ledger can only abort a whole tap. So the 2.00 are *owed*: the refund gets its receipt as if they
+were paid, and they become an unfinished tap, which blocks nothing. Only the office credits them, in the closing.
 """
 
 from collections.abc import Sequence
@@ -10,6 +10,8 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.formats.tap_labels import UNTAPPED_REST, with_prefix
+from mesh.payments.views.wristbands.number import wristband_number
 from reader.orders.intent import Basket, Intent, OpenIntent, next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder
@@ -19,10 +21,8 @@ from reader.tap import events
 from reader.tap.events import Show, TapNotice
 from reader.tap.payment_flow import announce_aborted_order, await_rest, complete_sale, restore_order
 from reader.tap.phases import Aborting, AbortReason, Armed, Idle
-from reader.tap.recovery import is_at_rest
 from reader.tap.state import TapContext, TapState, Transition, abort, notify, order_notice
-from reader.tap.torn_credits import owed_notice
-from reader.wristbands.authorisation import PresentedWristband, check_wristband
+from reader.wristbands.authorisation import PresentedWristband
 
 
 class WayOut(Enum):
@@ -102,7 +102,7 @@ def abandon_refund(state: TapState, context: TapContext) -> Transition:
 def _owe_rest(state: TapState, order: CheckoutOrder) -> Transition:
     rest, card = next_basket(order), order.rest_card or split.wristband_payments(order)[-1].card
     intent = Intent(
-        rest.tap_id,
+        rest.tap_id if order.rest_card else with_prefix(rest.tap_id, UNTAPPED_REST),
         card,
         rest.operation,
         rest.amount_minor,
@@ -112,24 +112,10 @@ def _owe_rest(state: TapState, order: CheckoutOrder) -> Transition:
         document=bytes(32),
         order=order,
     )
-    opened = OpenIntent(intent, committed=False)
-    state = replace(state, phase=Idle(), partial=None, open_intents=(*state.open_intents, opened))
-    return state, (events.OweRest(opened), Show(owed_notice(intent)))
-
-
-def resume_refund(state: TapState, read: events.WristbandRead, context: TapContext) -> Transition | None:
-    """Pay what a wristband is owed, between orders. Return None if it gets nothing here."""
-    presented = read.presented
-    owed = next((intent for intent in state.owed_intents if intent.card == presented.card), None)
-    if owed is None or owed.order is None or not is_at_rest(state) or state.cancelled_order is not None:
-        return None
-    if owed.tap_id in context.interrupted_credits(owed.card).credited:
-        return None  # A manager has put it into the account.
-    if context.terms is None or not context.device.roles or check_wristband(presented, context.terms, context.name_of):
-        return None
-    # The abort keeps the office from crediting it too, however the refund ends.
-    resuming = Aborting(owed, AbortReason.REFUND_RESUMED, next_basket(owed.order), read)
-    return abort(replace(state, partial=SavedOrder(owed.order)), resuming)
+    opened, settled = OpenIntent(intent, committed=False), order.with_payment(intent.payment)
+    state = complete_sale(replace(state, open_intents=(*state.open_intents, opened)), settled)[0]
+    notice = replace(order_notice(TapNotice.REST_OWED, intent), note=wristband_number(card))
+    return state, (events.OweRest(settled, opened), Show(notice))
 
 
 def _abort_order(state: TapState, order: CheckoutOrder, torn_voids: tuple[Intent, ...]) -> Transition:

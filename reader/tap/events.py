@@ -468,8 +468,9 @@ class RefundInLedger:
 
 @dataclass(frozen=True, slots=True)
 class OweRest:
-    """Store the rest of a started refund as an unfinished tap, in place of the saved order."""
+    """Append a refund's SALE entry, and store its last payment as an unfinished tap, in place of the saved order."""
 
+    order: CheckoutOrder
     opened: OpenIntent
 
 

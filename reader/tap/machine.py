@@ -51,7 +51,7 @@ from reader.payments.top_up_voids import card_refund_after, refund_order
 from reader.payments.top_ups import NOT_POSSIBLE, tap_supplement, with_charge_status
 from reader.tap import approvals, cash_payouts, completion, events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.allowance_queue import next_in_queue
-from reader.tap.cancellation import abandon_refund, refund_without_write, resume_refund
+from reader.tap.cancellation import abandon_refund, refund_without_write
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished, Writing
 from reader.tap.staff_actions import handle_staff_event, remind_if_armed
@@ -264,8 +264,7 @@ def _on_wristband_read(state: TapState, read: WristbandRead, context: TapContext
         case Armed(basket=basket):
             return _resolve_earlier_tap(state, basket, read, context) or _charge(state, basket, read, context)
         case _:
-            earlier = _resolve_earlier_tap(state, None, read, context) or resume_refund(state, read, context)
-            return earlier or _show_balance(state, read, context)
+            return _resolve_earlier_tap(state, None, read, context) or _show_balance(state, read, context)
 
 
 def _resolve_earlier_tap(
@@ -520,9 +519,6 @@ def _on_aborted(state: TapState, phase: Aborting, context: TapContext) -> Transi
     state = close_intent(state, phase.intent, armed, context)[0]  # The ABORT transaction dropped the stored intent.
     if phase.reason is AbortReason.REFUND_ABANDONED:
         return abandon_refund(state, context)
-    if phase.reason is AbortReason.REFUND_RESUMED:
-        assert armed is not None and phase.read is not None
-        return _charge(state, armed, phase.read, context)
     screen = _abort_screen(phase)
     if state.partial is not None and state.partial.is_aborted:
         return payment_flow.restore_order(state)  # Staff must refund a top-up to the bank card.

@@ -83,7 +83,6 @@ class AbortReason(Enum):
     DECLINED = "declined"
     NOT_SERVED = "not served"
     REFUND_ABANDONED = "refund abandoned"
-    REFUND_RESUMED = "refund resumed"
 
 
 @dataclass(frozen=True, slots=True)

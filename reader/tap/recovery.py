@@ -53,7 +53,7 @@ class ReturnedEntries:
 
 def apply_returned_entries(state: TapState, returned: ReturnedEntries) -> Transition:
     """Drop whatever the lost entries may have overtaken. Call this only between taps."""
-    torn = {intent.tap_id for intent in (*state.torn_intents, *state.owed_intents)}
+    torn = {intent.tap_id for intent in state.torn_intents}
     finished = {tap_id for tap_id in torn if tap_id in returned.taps or tap_id in returned.aborted_taps}
     effects: list[events.Effect] = [events.DropIntent(tap_id) for tap_id in sorted(finished)]
     phase = state.phase

@@ -80,10 +80,6 @@ class TapState:
         return [opened.intent for opened in self.open_intents if not (opened.committed or opened.intent.is_owed)]
 
     @property
-    def owed_intents(self) -> list[Intent]:
-        return [opened.intent for opened in self.open_intents if opened.intent.is_owed]
-
-    @property
     def committed_intents(self) -> list[Intent]:
         return [opened.intent for opened in self.open_intents if opened.committed]
 

@@ -260,9 +260,6 @@ def await_confirmation(state: TapState, intent: Intent, context: TapContext) -> 
 
 def refuse_second_payment(state: TapState, basket: Basket, previous: PreviousOrder) -> Transition | None:
     """Refuse a new order, which displaces `previous`, if a torn credit must be settled first. Otherwise return None."""
-    for intent in state.owed_intents:
-        if _refunds_same_sale(basket, intent):
-            return replace(state, phase=Idle()), (Show(owed_notice(intent, previous)),)
     for intent in state.torn_intents:
         displaced = previous if previous.unfinished != intent else NO_PREVIOUS_ORDER
         if _waits_for_reissue(state, basket, intent) or _loads_same_ticket(basket, intent):
@@ -272,10 +269,6 @@ def refuse_second_payment(state: TapState, basket: Basket, previous: PreviousOrd
             notice = order_notice(TapNotice.NOT_WITHOUT_WRISTBAND, intent, displaced)
             return replace(state, phase=Idle()), (Show(notice),)
     return None
-
-
-def owed_notice(intent: Intent, previous: PreviousOrder = NO_PREVIOUS_ORDER) -> events.Amber:
-    return replace(order_notice(TapNotice.REST_OWED, intent, previous), note=wristband_number(intent.card))
 
 
 def _waits_for_reissue(state: TapState, basket: Basket, intent: Intent) -> bool:

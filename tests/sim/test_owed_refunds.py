@@ -1,44 +1,147 @@
-"""The rest of a refund whose guest has left reaches the account once, at the bar or in the closing."""
+"""A refund whose guest has left has the books of a completed one, and the closing pays its rest once."""
 
+import ssl
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from gateway.settlement.journal.reading import read_journal
+from mesh.office.adjustments.refunds import plan_purchase_refund
+from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
+from mesh.payments.views.wristbands.cases import branch_name
 from reader.orders.intent import next_basket
+from reader.payments.handler import Pay
 from reader.payments.refunds import plan_refund
 from reader.tap import events
+from tests.simulators.people.money import adjustments
 from tests.simulators.people.money.scenes import after
 from tests.simulators.people.money.standard_outcomes import close
 from tests.support.register.checkout import greens
-from tests.support.register.orders import BEER, CUP_BACK, sale_of
+from tests.support.register.orders import BEER, CASH, CUP_BACK, FRIES, WRISTBAND, sale_of
+from tests.support.settlement.auditor import AUDITOR
+
+pytestmark = pytest.mark.full
+
+TAXED_BEER = replace(BEER, rate=1900, net_minor=420)
+ABANDON = events.Cancel(abandons_refund=True)
 
 
-def leave_during_refund(event):
-    """Ann pays for a beer with a cup and 3.00. The beer is refunded, and she leaves with 3.00 of the 5.00."""
+def buy(event, cash_minor=0):
+    """Ann pays for a beer of 5.00 with a cup of 2.00, her wristband, and perhaps some cash."""
     bar, chip = event.devices[-1], event.people[0, ""].chips[-1]
-    bar.enter(events.Arm(next_basket(replace(sale_of([BEER, CUP_BACK], []), nonce=b"s" * 16))))
+    bar.enter(events.Arm(next_basket(replace(sale_of([TAXED_BEER, CUP_BACK], []), nonce=b"s" * 16))))
+    bar.enter(Pay(WRISTBAND, 3_00 - cash_minor))
     bar.present(chip)
-    bar.enter(events.Arm(next_basket(plan_refund(bar.checkout.machine.last_sale, b"r" * 16, [BEER]))))
-    bar.present(chip)
-    bar.enter(events.Cancel(abandons_refund=True))
-    bar.restart()
+    if cash_minor:
+        bar.enter(Pay(CASH))
     return bar, chip
 
 
-@pytest.mark.full
+def refund_all_but_the_cup(bar, chip):
+    refund = plan_refund(bar.checkout.machine.last_sale, b"r" * 16, [TAXED_BEER])
+    bar.enter(events.Arm(next_basket(refund)))
+    if refund.required_method is CASH:
+        bar.enter(Pay(CASH))
+    bar.present(chip)
+
+
+def refund_in_office(event, chip, amount):
+    event.venue.sync()
+    (band,) = event.truth.guests[0].wristbands
+    row = branch_name(record_hash(chip.state.data[:RECORD_BYTES]))
+    plan = partial(plan_purchase_refund, wristband=event.number(band), tap=row, amount=amount, version="0")
+    assert event.adjust("adjust refund", plan)
+
+
+def audited_balance_minor(event):
+    """Return the sum of all balances, according to the independent audit."""
+    office = event.office
+    batches = (batch for log_id in office.geneses for batch in office.batches(log_id, 0, office.held_seq(log_id)))
+    entries = [entry for batch in batches for entry in batch.entries]
+    books = AUDITOR.audit(ssl.DER_cert_to_PEM_cert(office.views.root.der).encode(), entries)
+    return sum(books.balances.values())
+
+
 @pytest.mark.parametrize("returns", ["never", "at once", "next night", "after the closing"])
-def test_rest_is_paid_once(returns):
+def test_only_the_closing_pays_the_rest(returns):
     with after("top_up=20") as event:
-        bar, chip = leave_during_refund(event)
+        bar, chip = buy(event)
+        refund_all_but_the_cup(bar, chip)
+        bar.enter(ABANDON)
+        bar.restart()
         if returns == "next night":
             bar.close_night()
             bar.open_night()
         if returns in {"at once", "next night"}:
-            assert greens(bar.present(chip))[0].balance_minor == 22_00
+            assert not greens(bar.present(chip))
         assert close(event) == (22, {})
         if returns == "after the closing":
             event.venue.sync()
             assert not greens(bar.present(chip))
         summary = read_journal(event.office).summary
         assert (summary.owed_minor, summary.sold_minor, summary.lost_minor) == (22_00, -2_00, 0)
+        assert audited_balance_minor(event) == 22_00
+
+
+def books(*, is_owed, cash_minor, has_traders):
+    with after("commission:10 top_up=20") as event:
+        bar, chip = buy(event, cash_minor)
+        refund_all_but_the_cup(bar, chip)
+        if is_owed:
+            bar.enter(ABANDON)
+        else:
+            bar.enter(Pay(WRISTBAND))
+            assert greens(bar.present(chip))
+        assert close(event) == (22, {})
+        if has_traders:
+            adjustments.assign_traders(event)
+        return {account: minor for account, minor in read_journal(event.office).balances().items() if minor}
+
+
+@pytest.mark.parametrize("has_traders", [False, True], ids=["own bar", "trader's bar"])
+@pytest.mark.parametrize("cash_minor", [0, 1_00])
+def test_books_are_those_of_a_completed_refund(cash_minor, has_traders):
+    options = {"cash_minor": cash_minor, "has_traders": has_traders}
+    assert books(is_owed=True, **options) == books(is_owed=False, **options)
+
+
+def test_managers_earlier_refund_is_not_paid_on_top():
+    with after("top_up=20") as event:
+        bar, chip = buy(event)
+        refund_in_office(event, chip, "3.00")
+        refund_all_but_the_cup(bar, chip)
+        bar.enter(ABANDON)
+        assert close(event) == (22, {})
+        assert audited_balance_minor(event) == 22_00
+
+
+def test_rest_leaves_a_managers_refund_of_another_purchase_whole():
+    with after("top_up=20") as event:
+        bar, chip = event.devices[-1], event.people[0, ""].chips[-1]
+        bar.enter(events.Arm(next_basket(replace(sale_of([FRIES], []), nonce=b"f" * 16))))
+        bar.present(chip)
+        refund_in_office(event, chip, "3.00")
+        refund_all_but_the_cup(*buy(event))
+        bar.enter(ABANDON)
+        assert close(event) == (22, {})
+        assert audited_balance_minor(event) == 22_00
+
+
+def test_rest_takes_the_place_of_a_managers_refund_to_the_absent_wristband():
+    """Ann has paid 6.00 of 8.00, and a manager has refunded them. Of the register's refund, 3.00 are hers."""
+    with after("top_up=20 Bob.top_up=20") as event:
+        bar, ann, bob = event.devices[-1], event.people[0, ""].chips[-1], event.people[1, ""].chips[-1]
+        bar.enter(events.Arm(next_basket(replace(sale_of([BEER, FRIES], []), nonce=b"s" * 16))))
+        for chip, amount_minor in ((ann, 6_00), (bob, 2_00)):
+            bar.enter(Pay(WRISTBAND, amount_minor))
+            bar.present(chip)
+        refund_in_office(event, ann, "6.00")
+        refund = plan_refund(bar.checkout.machine.last_sale, b"r" * 16, [BEER], has_allowances=True)
+        bar.enter(events.Arm(next_basket(refund)))
+        bar.present(bob)
+        bar.enter(ABANDON)
+        bar.enter(ABANDON)
+        assert [opened.intent.amount_minor for opened in bar.checkout.machine.open_intents] == [3_00]
+        assert close(event) == (20, {})
+        assert audited_balance_minor(event) == 40_00

@@ -4,7 +4,8 @@ import csv
 
 import pytest
 
-from tests.support.processes.commands import CATALOGUE, SETTLEMENT
+from tests.support.fiscal.processes import World
+from tests.support.processes.commands import CATALOGUE, SETTLEMENT, VENUE
 from tests.support.processes.deployment import (
     HOST,
     Reader,
@@ -75,7 +76,30 @@ def test_rest_of_a_refund_is_owed_across_a_restart_and_blocks_no_sale(tmp_path, 
     assert number in bar.request("abandon")["staff"]
     bar.program.kill()
     bar.start()
-    assert number in bar.request("back 1 fries")["staff"]
+    assert "has 0 of 'fries' left to refund" in bar.request("back 1 fries")["reason"]
     assert bar.tap("topup 5", "next guest")["event"] == "green"
+    assert bar.tap("back 1")["balance_minor"] == 1800, "the cup is charged again, and its 2.00 are still owed"
+
+
+def test_owed_refund_is_declared_in_fiscal_mode(tmp_path, stack):
+    office, world = create_office(tmp_path / "event"), World(tmp_path)
+    stack.enter_context(world.trial)
+    run_ok(VENUE, "edit", "--fiscal", "fr", "--venue", office)
+    publish_list(office, CATALOGUE, PRICES.replace("Cup;2;;;", "Cup;2;20;;\nBar;1;20;;"))
+    books = enrol(office, "books", "settlement")
+    service, bar = stack.enter_context(start_settlement(books)), Reader(enrol(office, "Bar A", "reader", "till"), stack)
+    bar.start(f"--upstream=https://{HOST}:{port_of(service)}")
+    bar.tap("topup 20")
+    bar.tap("order fries, cup back")
+    bar.request("back 1 fries")
     bar.present()
-    assert bar.program.until("green")["balance_minor"] == 2200
+    bar.program.until("amber")
+    bar.wristband.kill()
+    assert "Do not pay the EUR 2.00" in bar.request("abandon")["staff"]
+    world.set_up(books)
+    with world.agent(directory=books) as agent:
+        assert [agent.until("declared")["receipt"] for _ in range(2)] == [1, 2]
+    journal = world.journal()
+    (refund,) = (record for record in journal["records"] if record["operation"] == "CORRECTION")
+    assert (refund["total"], refund["vat_codes"]) == ("-4.35", ["REDUCED_1"])
+    assert journal["is_unbroken"] and not journal["open_intentions"]

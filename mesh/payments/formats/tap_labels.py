@@ -15,6 +15,8 @@ VOIDED_DEPOSITS: Final = b"\xffcups"
 """Turns the id of an interrupted void or refund that has both goods and deposits into a second adjustment's subject."""
 REPAID_DEPOSITS: Final = b"\xffdeps"
 """Begins the subject of a correction by which a trader repays deposit returns."""
+UNTAPPED_REST: Final = b"\xffrest"
+"""Begins the id of a refund's owed rest that returns nothing that a wristband has paid."""
 _GOODS: Final = b"\xffgd"
 _GOODS_AT: Final = 10
 _AMOUNT_BYTES: Final = 3

@@ -157,7 +157,9 @@ def forgive(
     ]
 
 
-def limit_refunds(effective: list[Adjustment], signed: list[Adjustment], history: History) -> list[Adjustment]:
+def limit_refunds(
+    effective: list[Adjustment], signed: list[Adjustment], history: History, rules: int
+) -> list[Adjustment]:
     """Lower each refund to what its purchase still costs the guest. `signed` must be sorted by entry id."""
     result = [other for other in effective if other.reason != REFUND]
     changes = Counter({other.subject: other.balance for other in result if other.reason == UNTRUSTED_TAP})
@@ -165,13 +167,14 @@ def limit_refunds(effective: list[Adjustment], signed: list[Adjustment], history
     stored = history.stored.values()
     labelled = (tap for tap in stored if tap.id[10:13] == b"\xffgd")
     beyond_goods = Counter({name(tap.written): max(0, tap.amount - int.from_bytes(tap.id[13:])) for tap in labelled})
+    lost = [other for other in result if other.gap and not (rules >= 8 and other.subject.startswith(b"\xffrest"))]
     for refund in sorted((other for other in effective if other.reason == REFUND), key=signed.index):
         taps, excluded, _ = refund.purchase
         sales = {(tap.log.device.key, tap.id) for tap in stored if name(tap.written) in taps}
         voids = {name(tap.written) for tap in stored if (tap.log.device.key, tap.voids) in sales}
         excluded -= sum(beyond_goods[record] for record in voids.intersection(valid_changes(history)))
         left = -sum(changes[record] for record in voids.union(taps)) - max(0, excluded)
-        left += sum(min(0, other.sales) for other in result if other.gap and other.serial == refund.serial)
+        left += sum(min(0, other.sales) for other in lost if other.serial == refund.serial)
         left -= sum(other.balance for other in result if set(other.purchase[0]).intersection(taps))
         amount = max(0, min(refund.balance, left))
         result.append(refund._replace(balance=amount, sales=-amount))

@@ -351,7 +351,7 @@ def apply_adjustments(
             signed, list(history.stored.values()), ledger.in_suspense, aborted, rules
         )
         effective = adjustment_audit.forgive(effective, history, own.reimbursements, own.decisions)
-        ledger.adjustments[wristband] = adjustment_audit.limit_refunds(effective, signed, history)
+        ledger.adjustments[wristband] = adjustment_audit.limit_refunds(effective, signed, history, rules)
         for one in ledger.adjustments[wristband]:
             adjustment_audit.post(ledger.accounts, one, ledger.in_suspense)
             if wristband:

@@ -170,7 +170,8 @@ class TapSearch:
                 draft = with_bar(self._views, top_up.till, draft, self._views.venue.bars().stated(genesis))
         cards = self._views.cards
         is_void = tap.operation is Operation.VOID
-        is_split = is_void and self._deposits_minor and rules_of(cards.rules()).splits_unfinished_voids
+        may_have_deposits = top_up.deposits_minor is None and self._deposits_minor  # An owed rest states none.
+        is_split = is_void and may_have_deposits and rules_of(cards.rules()).splits_unfinished_voids
         parts = split_void(cards, self._read_entry, draft) if is_split else [draft]
         if tap.operation is Operation.REFUND and top_up.deposits_minor:
             parts = split_refund(draft, top_up.deposits_minor)

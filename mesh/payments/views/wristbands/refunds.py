@@ -10,7 +10,8 @@ from dataclasses import replace
 
 from mesh.payments.entries.manager_adjustment import Purchase, Reason
 from mesh.payments.entries.transaction import Transaction
-from mesh.payments.formats.tap_labels import goods_part
+from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.formats.tap_labels import UNTAPPED_REST, goods_part
 from mesh.payments.views.wristbands.account import SignedAdjustment, WristbandAccount
 
 
@@ -36,9 +37,10 @@ def refundable_minor(account: WristbandAccount, purchase: Purchase, serial: int 
     for body in (signed.body for signed in account.adjustments):
         is_earlier_refund = body.purchase is not None and not records.isdisjoint(body.purchase.taps)
         is_settled_tap = body.reason is Reason.UNTRUSTED_TAP and body.subject in records
+        voids_no_tap = body.subject.startswith(UNTAPPED_REST) and rules_of(account.rules).attributes_lost_taps
         if is_earlier_refund or is_settled_tap:
             charged_minor -= body.wristband_minor
-        elif body.reason is Reason.MISSING_TAPS and body.serial == serial and body.sales_minor < 0:
+        elif body.reason is Reason.MISSING_TAPS and body.serial == serial and body.sales_minor < 0 and not voids_no_tap:
             charged_minor += body.sales_minor  # A lost or torn void names no sale, so it may be this one's.
     voids = (tap for tap in account.counted if (tap.author, tap.voided) in sales)
     excluded_minor = max(0, purchase.excluded_minor - deposits_and_tips_minor(voids))

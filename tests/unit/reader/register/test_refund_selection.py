@@ -158,6 +158,16 @@ def test_every_refund_leaves_the_vat_of_a_sale_of_the_rest(seed):
             assert min(0, line.gross_minor) <= line.net_minor <= max(0, line.gross_minor)
 
 
+def test_owed_rest_counts_as_refunded():
+    history = sold(PricedOrder(b"", ((BEER, 2),), returned_cups=((CUP, 1),)))
+    refund = back(history, "beer")
+    history = settle(
+        history, replace(refund, refunds_due=(*refund.refunds_due, OrderPayment(WRISTBAND, -200, bytes(16))))
+    )
+    assert [(paid.kind, paid.amount_minor) for paid in open_payments(history)] == [(CASH, 0), (WRISTBAND, -200)]
+    assert back(history).total_minor == 200
+
+
 def test_partly_voided_tap_cannot_be_aborted_for_its_rest():
     venue = Venue()
     bar, band = LogWriter(venue.device("bar", Role.READER, Role.TILL)), Wristband(venue, 1)

@@ -114,36 +114,30 @@ def test_rest_is_owed_to_the_absent_wristband_while_other_guests_are_served(worl
     stuck = {"methods": frozenset({WRISTBAND}), "has_antenna": False, "has_open_drawer": False}
     assert panel(bar, **stuck).abandon_label == "Refund EUR 3.00 another way"
     bar.happens(ABANDON)
-    bar.restart(last_sale=(sale := bar.machine.last_sale))
+    bar.restart(last_sale=bar.machine.last_sale)
     assert panel(bar, **stuck).abandon_label == "Refund EUR 3.00 later"
-    owed = (
-        f"Tap wristband {wristband_number(absent.card)} here without an order. Otherwise the office adds the EUR 3.00"
-    )
+    owed = f"Do not pay the EUR 3.00: the office credits wristband {wristband_number(absent.card)} at the closing."
     assert owed in told(bar.happens(ABANDON))
-    assert bar.restart(last_sale=sale) == []
-    assert owed in told(bar.void_last()), "a second refund of the sale would pay twice"
+    assert tenders(bar)[-1] == [(WRISTBAND, -200), (WRISTBAND, -300)]
+    assert bar.machine.last_sale is None, "a void of the sale would pay twice"
+    assert bar.restart() == []
     for chip in (next_guest, absent):
         bar.sale(100)
         assert greens(bar.hold(chip))
-    assert not greens(bar.hold(present))
-    assert greens(bar.hold(absent)) and tenders(bar)[-1] == [(WRISTBAND, -200), (WRISTBAND, -300)]
-    assert not greens(bar.hold(absent)) and not bar.stored
-    assert [balance(bar, chip) for chip in (absent, present, next_guest)] == [1600, 2000, 1900]
+    assert not greens(bar.hold(present)) and not greens(bar.hold(absent))
+    assert [balance(bar, chip) for chip in (absent, present, next_guest)] == [1300, 2000, 1900]
+    assert [opened.intent.as_unfinished().card for opened in bar.machine.open_intents] == [absent.card]
 
 
-@pytest.mark.parametrize("killed_before", [None, events.StoreIntent, events.WriteSlot, events.CommitEntry])
-def test_what_returned_cups_paid_is_owed_and_survives_a_power_cut_at_its_tap(world, killed_before):
+def test_what_returned_cups_paid_is_owed(world):
     bar, chip = world.counter("bar", Role.READER), world.chip(2000)
     ring(bar, BEER, CUP_BACK)
     bar.hold(chip)
     refund_lines(bar, BEER)
     bar.hold(chip)
     assert notices(bar.happens(ABANDON)) == [TapNotice.REST_OWED] and Choice.SALE in panel(bar).choices
-    if not greens(bar.hold(chip, killed_before=killed_before)):
-        bar.restart()
-        bar.happens(Pay(WRISTBAND))
-        assert greens(bar.hold(chip))
-    assert balance(bar, chip) == bar.presented(chip).record.balance == 2200 and not bar.stored
+    assert tenders(bar)[-1] == [(WRISTBAND, -300), (WRISTBAND, -200)]
+    assert not greens(bar.hold(chip)) and balance(bar, chip) == 2000
 
 
 @scenario
