@@ -253,9 +253,9 @@ ORDER_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         light=Light.PLAIN,
     ),
     TapNotice.REST_OWED: NoticeStyle(
-        _("Tap wristband {note} here without an order. Otherwise the office adds the {amount} to its account."),
+        _("Do not pay the {amount}: the office credits wristband {note} at the closing."),
         _("REFUND OWED"),
-        _("Tap your wristband here to get this amount."),
+        _("You get this amount with your remaining balance after the event."),
     ),
     TapNotice.TOP_UP_PAID: NoticeStyle(
         _("{amount} was paid by card: tap the wristband, or cancel and refund the card.")

@@ -113,7 +113,7 @@ def _has_green_light(intent: Intent) -> bool:
 
 def abort_transaction(intent: Intent, saved: SavedOrder | None = None) -> JournalTransaction:
     entries = _torn_abort_drafts(intent)
-    if intent.operation in CREDITS and intent.amount_minor and not intent.is_owed:
+    if intent.operation in CREDITS and intent.amount_minor:
         entries.append(EntryDraft(Lane.MONEY, Kind.ABORTED_CREDIT, encode_aborted_credit(intent.card)))
     rows = ((intent.tap_id, None), *_order_row(saved, partial_after_abort(saved, intent)))
     return JournalTransaction(tuple(entries), rows, events.AbortDurable())
@@ -162,10 +162,8 @@ def _abort_drafts(payments: Sequence[OrderPayment], torn_voids: Sequence[Intent]
 
 def _torn_abort_drafts(intent: Intent) -> list[EntryDraft]:
     """No TAP entry has a torn tap's record, so it precedes the abort: whoever has that then has both."""
-    abort = EntryDraft(Lane.MONEY, Kind.ABORT, intent.abort_body())
-    if intent.is_owed:
-        return [abort]
-    return [EntryDraft(Lane.MONEY, Kind.ABORTED_WRITE, intent.aborted_write().encode()), abort]
+    write = EntryDraft(Lane.MONEY, Kind.ABORTED_WRITE, intent.aborted_write().encode())
+    return [write, EntryDraft(Lane.MONEY, Kind.ABORT, intent.abort_body())]
 
 
 def _order_row(before: SavedOrder | None, after: SavedOrder | None) -> tuple[tuple[bytes, bytes | None], ...]:
@@ -488,9 +486,6 @@ class Checkout:
         | events.AbortOrder
         | events.OweRest,
     ) -> JournalTransaction:
-        if isinstance(effect, events.OweRest):
-            rows = (effect.opened.intent.tap_id, effect.opened.encode()), (SAVED_ORDER_KEY, None)
-            return JournalTransaction((), rows, None)
         if isinstance(effect, events.RecordCardRefund):
             return JournalTransaction((_card_refund_draft(effect.refund),), ((SAVED_ORDER_KEY, None),), None)
         if isinstance(effect, events.AbortOrder):
@@ -498,6 +493,9 @@ class Checkout:
         self._receipt = self._receipt_after(effect.order)
         if isinstance(effect, events.RefundInLedger):
             return ledger_refund_transaction(effect, self._receipt)
+        if isinstance(effect, events.OweRest):
+            rows = (effect.opened.intent.tap_id, effect.opened.encode()), (SAVED_ORDER_KEY, None)
+            return replace(sale_transaction(effect.order, self._receipt), intents=rows)
         return sale_transaction(effect.order, self._receipt)
 
     def _receipt_after(self, order: CheckoutOrder | None) -> int:
