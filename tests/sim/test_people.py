@@ -21,6 +21,8 @@ SEEDS = range(1, 1001)
 TICKET = "order_credit=30 import_list"
 ENDED = "top_up=50 Bob.top_up=40 end_event claim Bob.claim#1"
 CONTESTED = "top_up copy partition buy=5 thief.buy@B ask_at_office@B ask_at_till@B lose@B connect_all lose revoke"
+LATER_COPY = "buy=0.1 buy=0.1 buy=0.1 buy=0.1 copy thief.buy@B=50"
+"""After four taps, the copy could descend from the previous one."""
 
 EPISODES = {
     "allowance_is_never_paid_out": (
@@ -40,7 +42,7 @@ EPISODES = {
     "refund_after_expiry": "top_up=50 buy@C never_claim end_event expire refund_purchase",
     # Copies, finders and stolen devices
     "copies_share_one_ceiling": (
-        "top_up=100 partition@B copy buy=0.1 buy=0.1 copy buy=0.1 buy=0.1 copy spree@B pay_out tills:1"
+        f"top_up=300 partition@B copy spree@B {LATER_COPY} {LATER_COPY} restart@B {LATER_COPY} pay_out tills:1"
     ),
     "approval_reserves_the_balance": "top_up=300 copy pay_out@B!x thief.pay_out",
     "declined_check_reserves_nothing": "top_up=500 toggle_uplink pay_out",
@@ -74,6 +76,9 @@ EPISODES = {
     "revocation_undoes_no_payout": "top_up@B=300 partition copy thief.pay_out@B copy thief.buy lose@B revoke bars:0",
     "returned_top_up_is_not_spent": "top_up pay_out copy top_up=30!ac thief.buy copy top_up=50!ac thief.buy buy=50",
     "returned_refund_is_not_spent": "top_up pay_out copy top_up=30!ac thief.buy copy refund=50!ac thief.buy buy=5",
+    "returned_top_up_is_not_spent_at_a_cut_off_bar": (
+        "top_up pay_out copy top_up=30!ac thief.buy partition@C top_up=1 top_up=1 top_up=1 buy@C=5"
+    ),
     "till_posts_a_torn_credit_that_was_paid": "top_up=50 pay_out copy top_up!ac thief.buy@C buy@C=5",
     "till_reimburses_a_clone": "top_up=50 copy partition@C thief.buy@C buy connect_all ask_at_till",
     "manager_unblocks_a_wristband": "top_up=50 copy partition@C thief.buy@C buy connect_all ask_at_office#1 buy",

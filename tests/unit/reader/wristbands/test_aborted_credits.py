@@ -104,6 +104,17 @@ def test_cancelled_credit_is_not_spent_even_after_a_real_top_up(site, is_small, 
     assert not bar.pay(copy, 3_01)
 
 
+@ON_BOTH_CHIPS
+def test_cancelled_credit_is_not_spent_from_the_middle_of_a_gap(site, is_small):
+    """After three top-ups, neither record on the copy has the cancelled one as its parent."""
+    till, bar = site.reader("till"), site.reader("bar", Role.READER)
+    copy = cancel_credit(till, site.top_up(till, 1_00, is_small=is_small))
+    site.sync()
+    cut_off(bar)
+    assert all(till.perform(copy, Operation.TOP_UP, 1_00) for _ in range(3))
+    assert not bar.pay(copy, 4_01)
+
+
 @pytest.mark.parametrize(("is_relaxed", "loss_minor"), [(False, 20_00), (True, 39_98)])
 def test_accepting_any_gap_would_exceed_the_exposure(site, monkeypatch, is_relaxed, loss_minor):
     """A valid tap has consumed the same record, and the copy's counters fit that history."""
