@@ -242,6 +242,16 @@ def test_cancelled_sale_after_an_accepted_untrusted_one_holds_back_no_payout(tmp
     assert "SEPA transfers 1 EUR 180.00" in event.command("payouts", "run")
 
 
+def test_sales_in_a_row_that_an_earlier_release_cancelled_cost_nobody_anything(event):
+    """Their aborts state no amounts, so both writes are in one gap."""
+    for amount_minor in (5_00, 4_00):
+        torn = event.guest.sell(event.other.log.fork(), amount_minor)
+        event.other.log.abort(torn.tap_id, torn.written)
+    event.guest.top_up(event.till.log, 10_00)
+    assert "Signed 1 adjustment." in event.command("adjust", "missing-taps")
+    assert event.books() == (210_00, 0, 0)
+
+
 def test_decision_about_one_wristband_can_be_revised(event):
     event.sell_unseen(30_00)
     event.command("night", "write-off", "Bar A")
