@@ -215,7 +215,9 @@ EPISODES = {
     "charged_ticket_is_paid_again": f"{TICKET} load cancel_credit import_list charge_tickets pay_again",
     "cancelled_credit_is_not_shown_as_a_balance": f"{TICKET} load top_up cancel_credit import_list check_balance",
     "dead_gate_loads_a_ticket_twice": f"{TICKET} partition load buy@C lose write_off load@B",
-    "rejected_load_is_charged_to_the_replacement": f"{TICKET} partition load lose load@B lose_wristband ask_at_till@B",
+    "rejected_load_is_charged_to_the_replacement": (
+        f"{TICKET} partition load lose load@B partition@B lose_wristband ask_at_till@B"
+    ),
     "spent_load_is_rejected": f"{TICKET} partition load load@B buy=30 lose pay_out@B",
     "lost_load_is_spent_in_one_sale": f"{TICKET} partition load buy=30 lose check_balance@B commission:10",
     "interrupted_load_is_no_traders_cash": f"{TICKET} top_up load!bc",
@@ -319,6 +321,7 @@ def test_cancelled_sales_in_a_row_need_no_decision():
 def test_lost_top_up_beside_a_copys_cancelled_sale_is_posted_without_doubt():
     outcome = play("lost_top_up_is_no_balance_sync")
     assert Excuse.UNPROVEN_TAP not in outcome.excused
+    assert "accept" not in str(outcome)
 
 
 def test_withdrawal_is_refunded_during_the_event_once_every_till_has_confirmed_it():
