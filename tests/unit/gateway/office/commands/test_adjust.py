@@ -242,6 +242,19 @@ def test_cancelled_sale_after_an_accepted_untrusted_one_holds_back_no_payout(tmp
     assert "SEPA transfers 1 EUR 180.00" in event.command("payouts", "run")
 
 
+def test_sale_that_an_earlier_release_cancelled_before_an_accepted_untrusted_tap_holds_back_no_payout(event):
+    """Its abort states no record, so only the untrusted tap shows that the chip had it."""
+    torn = event.guest.sell(event.other.log.fork(), 5_00)
+    event.other.log.abort(torn.tap_id, torn.written)
+    event.guest.top_up(event.dead.log, 30_00)
+    event.guest.top_up(event.till.log, 10_00)
+    event.revoke_bar_a()
+    event.late.clear()
+    event.command("adjust", "missing-taps", "--decide=accept")
+    event.claim()
+    assert "SEPA transfers 1 EUR 240.00" in event.command("payouts", "run")
+
+
 def test_sales_in_a_row_that_an_earlier_release_cancelled_cost_nobody_anything(event):
     """Their aborts state no amounts, so both writes are in one gap."""
     for amount_minor in (5_00, 4_00):
