@@ -44,7 +44,7 @@ EPISODES = {
     "copies_share_one_ceiling": (
         f"top_up=300 partition@B copy spree@B {LATER_COPY} {LATER_COPY} restart@B {LATER_COPY} pay_out tills:1"
     ),
-    "approval_reserves_the_balance": "top_up=300 copy pay_out@B!x thief.pay_out",
+    "approval_reserves_the_balance": "top_up=500 copy pay_out@B!x thief.pay_out",
     "declined_check_reserves_nothing": "top_up=500 toggle_uplink pay_out",
     "large_reissue_needs_the_ledger": (
         "top_up=500 copy partition@B thief.pay_out lose_wristband ask_at_till@B#11 bars:0"
