@@ -2,7 +2,7 @@
 
 import json
 import random
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from datetime import UTC
 from functools import cache
 from typing import Any, Final
@@ -54,11 +54,11 @@ _MUST_BE_ZERO: Final = (
 )
 
 
-def printed_exposure(layout: Layout, wristbands: int) -> int:
-    """Return what `tapmesh exposure` prints for so many copied wristbands, without reimbursements."""
-    report = printed_report(layout, wristbands)
-    has_replacement = wristbands > 1
-    return int(report["overdrafts_minor"] + (report["overrides_minor"] if has_replacement else 0))
+def printed_exposure(layout: Layout, wristbands: Collection[Wristband]) -> int:
+    """Return what `tapmesh exposure` prints for these copied wristbands, without reimbursements."""
+    report = printed_report(layout, len(wristbands))
+    has_override = any(band.is_replaced_by_override for band in wristbands)
+    return int(report["overdrafts_minor"] + (report["overrides_minor"] if has_override else 0))
 
 
 @cache
@@ -301,7 +301,7 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest) -> None:
 
     excused += Excuse.UNFORESEEABLE.up_to(guest.unforeseeable(guest.of(Flow.RETRACTION)))
     if loss - granted > excused.bounds.high:
-        bound = printed_exposure(layout, len({deal.wristband for deal in guest.deals if deal.wristband}))
+        bound = printed_exposure(layout, {deal.wristband for deal in guest.deals if deal.wristband})
         bound += ticket_exposure(festival.office.views).per_ticket_minor
         message = f"{told}; the exposure is {euros(bound)}"
         festival.require_at_most(loss - granted - bound, excused, Assertion.LOSS_BOUNDED, guest.name, message)
