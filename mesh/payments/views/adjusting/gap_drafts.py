@@ -18,7 +18,7 @@ from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
 from mesh.payments.views.adjusting.writers import GapWriters
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.unfinished_top_ups import listed_top_ups
-from mesh.payments.views.wristbands.adjustments import credited_top_ups, second_subject
+from mesh.payments.views.wristbands.adjustments import second_subject
 from mesh.payments.views.wristbands.gap_search import HistoryGap
 from mesh.payments.views.wristbands.gap_split import CountAs, GapSplit, split_gap, split_returns
 
@@ -54,9 +54,12 @@ class GapDrafter:
     def draft_gap(self, gap: HistoryGap, credited_minor: int) -> Iterator[UnpostedTaps]:
         """Yield one or two drafts. `credited_minor` is what a manager has already credited for lost top-ups."""
         doubt = self._writers.find_doubt(gap)
-        if doubt is Doubt.IN_SERVICE and self._is_forgotten_top_up(gap):
+        forgotten = self._find_forgotten_top_up(gap) if doubt is Doubt.IN_SERVICE else None
+        if forgotten is not None:
             doubt = None
         device = self._writers.choose_device(gap, doubt)
+        first_night = self._nights.of_gap(gap, device, may_reopen=self._rules.confirms_reopenings)
+        last_night = self._nights.after_gap(gap)
         split = self._split(gap, device, credited_minor)
 
         has_uncredited_top_ups = split.top_ups_minor > max(0, credited_minor)
@@ -74,25 +77,28 @@ class GapDrafter:
             draft = replace(part.draft, wristband_minor=part.draft.wristband_minor + forgiven_minor)
             if is_ticket and draft.top_ups_minor:
                 draft = replace(draft, serial=None)  # The ticket shop took that money, and no till did.
+            if forgotten is not None:  # This takes that credit's place, so its money stays where it was taken.
+                draft = replace(draft, night=forgotten.night, trader=forgotten.trader)
+                first_night = last_night = forgotten.night
             yield replace(
                 part,
                 draft=draft,
-                first_night=self._nights.of_gap(gap, device, may_reopen=self._rules.confirms_reopenings),
-                last_night=self._nights.after_gap(gap),
+                first_night=first_night,
+                last_night=last_night,
                 is_estimate=is_credit_unknown or gap.is_estimate,
                 is_split_guessed=split.is_guess,
                 suspects=self._writers.find_suspects(gap),
                 cancelled_minor=forgiven_minor,
             )
 
-    def _is_forgotten_top_up(self, gap: HistoryGap) -> bool:
-        """Return True if the gap is the write of a torn top-up, which its till forgot when that was credited."""
-        tills = (
-            self._torn_tills.get(tap_id)
-            for tap_id, amount_minor in credited_top_ups(self._views.cards.account(gap.card)).items()
-            if gap.writes == 1 and amount_minor == gap.change_minor
-        )
-        return any(till in gap.witness.writers and self._writers.is_finished(till.serial) for till in tills if till)
+    def _find_forgotten_top_up(self, gap: HistoryGap) -> ManagerAdjustment | None:
+        """Return the credit of a torn top-up whose write is this gap, because its till forgot it once credited."""
+        for credit, *_position in self._views.cards.account(gap.card).adjustments if gap.writes == 1 else ():
+            till = self._torn_tills.get(credit.subject)
+            is_same = till in gap.witness.writers and credit.wristband_minor == gap.change_minor != 0
+            if till is not None and is_same and self._writers.is_finished(till.serial):
+                return credit
+        return None
 
     def is_torn_top_up_within(self, gap: HistoryGap, amount_minor: int) -> bool:
         """Return True if a torn top-up of this amount is among a gap's credits, since no till's entries are missing."""
