@@ -6,6 +6,8 @@ import pytest
 
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
+from mesh.office.traders.book import TraderBook
+from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from tests.simulators.people.money import adjustments, closing, search, treasurer
@@ -100,6 +102,7 @@ def test_no_guest_or_trader_lacks_anything(story, manager):
         f"Bob.buy_cups {TORN} buy@B",
         " ".join(f"Bob.{word}" for word in f"{TORN} buy@B".split()),
         "top_up=100 copy top_up=30#4!ac thief.buy=50 top_up=50",
+        "top_up copy top_up=5#13!ac thief.buy buy next_night",
         "top_up=50 top_up@B=20#2!ac partition@B lose@B buy write_off confirm_outcomes find",
         "top_up=50 buy@C=5!ac buy lose@C write_off find",
     ],
@@ -109,6 +112,7 @@ def test_no_guest_or_trader_lacks_anything(story, manager):
         "with deposits",
         "unsigned",
         "forgotten",
+        "forgotten in an earlier night",
         "top-up was not repeated",
         "nor was the sale",
     ],
@@ -208,6 +212,20 @@ def test_lost_tills_void_has_two_histories():
         for manager in (" hurried", ""):
             assert close(story + manager).excused.get(Excuse.UNKNOWN_OPERATION, 0) == excused
     assert evidence[0] == evidence[1]
+
+
+def test_traders_lost_payout_beside_a_credit_has_two_histories():
+    """The till takes 10.00 and pays it out, or it replaces a wristband and sells for 10.00. Its drawer is empty."""
+    paid_out, sold = "partition top_up pay_out", "top_up partition lose_wristband ask_at_till buy"
+    for taps in (paid_out, sold):
+        with after(f"{taps} lose check_balance") as festival:
+            confirm_and_count(festival)
+            assert posted_for_gaps(festival) == (10, 10)
+            (till,) = find_lost_tills(festival.office, TraderBook.read(festival.office)).values()
+            assert (till.credits.reconstructed_minor, till.credits.taken_minor) == (10_00, 0)
+        # The trader is paid for the sale either way. The venue bears the payout, or the replacement.
+        assert close(f"{taps} lose check_balance hurried").excused == {Excuse.UNKNOWN_OPERATION: 10_00}
+    assert not close(f"{paid_out} lose check_balance").excused
 
 
 def test_gap_after_a_fork_has_two_histories():

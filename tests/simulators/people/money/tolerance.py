@@ -321,12 +321,20 @@ class HurriedTolerance(Tolerance):
             **{deal: Excuse.UNKNOWN_OPERATION for deal in cashless if deal in self._lost},
             **dict.fromkeys(self._torn_before_lost_taps(self._truth.deals()), Excuse.UNKNOWN_OPERATION),
             **self._hidden_in_credits(self._truth.deals()),
+            **dict.fromkeys(self._payouts_beside_credits(self._truth.deals()), Excuse.UNKNOWN_OPERATION),
         }
 
     def for_trader(self, trader: str) -> Margin:
         deals = self._truth.deals_of(trader)
         hidden = Margin.of_amounts(self._hidden_in_credits(deals))
-        return super().for_trader(trader) + hidden
+        paid_twice = Excuse.UNKNOWN_OPERATION.within(Bounds(total(self._payouts_beside_credits(deals)), 0))
+        return super().for_trader(trader) + hidden + paid_twice
+
+    def _payouts_beside_credits(self, deals: Iterable[Deal]) -> list[Deal]:
+        """A trader's lost payout may count as a sale. Its cash then looks like a credit for which nobody paid."""
+        credited = {deal.place for deal in self._lost if deal.amount > 0}
+        payouts = (deal for deal in self.without_receipt(deals) if deal.flow is Flow.MONEY and deal.cents < 0)
+        return [deal for deal in payouts if deal.trader and deal.place in credited and _empties_chip(deal)]
 
     def excuse_for_expiry(self, guest: Guest, band: Wristband) -> Excuse | None:
         """Only its disk says which wristband a lost till replaced, so later credits stay with the old number."""
