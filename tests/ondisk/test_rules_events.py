@@ -55,7 +55,7 @@ CHANGE_THE_ARCHIVE = [
 ]
 """Both list rules that would each change the event of the version before theirs."""
 CHANGE_NO_RECORDED_FIGURE = [8]
-"""The versions whose rules affect only new entries, and what the office drafts."""
+"""The versions whose rules affect nothing that the event of the version before has."""
 
 
 @pytest.fixture

@@ -179,7 +179,7 @@ class History:
 
 
 def find_uncorroborated(
-    history: History, revoked: set[int], claims: list[Reimbursement], decisions: list[Decision]
+    history: History, revoked: set[int], claims: list[Reimbursement], decisions: list[Decision], rules: int
 ) -> set[bytes]:
     """Return the entry ids of the taps on uncorroborated branches that no exception keeps valid."""
     records = {record for decision in decisions for record in (decision.kept, *decision.own)}
@@ -189,6 +189,8 @@ def find_uncorroborated(
             guests |= set(history.consumers[claim.consumed]) - branch
     invalid = set[bytes]()
     for rivals in history.double_spends().values():
+        if rules >= 8 and sum(step.written is not None for step in rivals) < 2:
+            continue  # A reissue to another wristband contradicts no tap.
         for first in rivals:
             branch = history.with_descendants([first])
             taps = [history.taps[step] for step in branch if not step.is_link]

@@ -203,7 +203,7 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
     valid_taps = Deduplicator().admit([tap for tap in unaborted if tap.entry.id in trusted])
     claims = read_claims(logs, trusted, aborts, rules)
     if rules >= 4:
-        trusted -= review_histories(valid_taps, taps, revoked, claims)
+        trusted -= review_histories(valid_taps, taps, revoked, claims, rules)
     elif rules >= 2:
         trusted -= find_uncorroborated(valid_taps, revoked)
     deduplicator = Deduplicator()
@@ -306,7 +306,9 @@ def build_histories(valid_taps: list[Tap], stored_taps: list[Tap]) -> dict[bytes
     }
 
 
-def review_histories(valid_taps: list[Tap], stored_taps: list[Tap], revoked: set[int], claims: Claims) -> set[bytes]:
+def review_histories(
+    valid_taps: list[Tap], stored_taps: list[Tap], revoked: set[int], claims: Claims, rules: int
+) -> set[bytes]:
     """Remove unfounded reimbursements from `claims`, and return the entry ids of uncorroborated taps (rules 4)."""
     histories = build_histories(valid_taps, stored_taps)
     if_all_valid = build_histories(Deduplicator().admit(stored_taps), stored_taps)
@@ -315,7 +317,9 @@ def review_histories(valid_taps: list[Tap], stored_taps: list[Tap], revoked: set
     invalid = set[bytes]()
     for wristband in forked:
         own = claims.of(wristband)
-        invalid |= history_audit.find_uncorroborated(histories[wristband], revoked, own.reimbursements, own.decisions)
+        invalid |= history_audit.find_uncorroborated(
+            histories[wristband], revoked, own.reimbursements, own.decisions, rules
+        )
     return invalid
 
 

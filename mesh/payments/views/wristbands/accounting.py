@@ -64,7 +64,8 @@ def apply_rules(
         vouched = None
         if rules_of(rules).accepts_vouched_branches:
             vouched = partial(is_vouched_for, guest_records(account, claims), read)
-        corroborated = exclude_uncorroborated(account, is_revoked, vouched)
+        ignores_reissues = rules_of(rules).keeps_taps_beside_reissues
+        corroborated = exclude_uncorroborated(account, is_revoked, vouched, ignores_reissues=ignores_reissues)
         if corroborated is not account:
             account = link(corroborated)
     if payouts:

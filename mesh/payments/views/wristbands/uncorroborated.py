@@ -9,6 +9,8 @@ double-spent and is blocked. Once the reader is revoked, these rules apply to it
 3. Such a tap does not make a reader decline the wristband as rolled back or cloned.
 4. From rules version 4, a branch stays valid if it was decided to be the guest's, has a till's tap, or may exceed the
    offline ceiling. Otherwise losing a device would cancel a guest's top-up, or give a clone the balance a second time.
+5. From rules version 8, a reissue to another wristband contradicts no tap, because its till did not read the old one.
+   Otherwise a guest who spent 10.00 at the reader, and then got a replacement at an offline till, would keep the 10.00.
 
 The rules are applied once, to the otherwise valid taps, so the order of arrival does not matter.
 """
@@ -19,6 +21,7 @@ from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import (
+    ConflictBranches,
     WristbandAccount,
     exclude_transactions,
     index_by_record_read,
@@ -54,16 +57,26 @@ def exclude_uncorroborated(
     account: WristbandAccount,
     is_revoked: Callable[[int], bool],
     vouched: Callable[[Sequence[Transaction]], bool] | None = None,
+    *,
+    ignores_reissues: bool,
 ) -> WristbandAccount:
-    """Return the account without the branches that rule 2 invalidates. `vouched` applies rule 4 to a branch."""
-    if not account.conflicts:
+    """Return the account without the branches that rule 2 invalidates.
+
+    `vouched` applies rule 4 to a branch, and `ignores_reissues` turns on rule 5.
+    """
+    conflicts = [branches for branches in account.conflicts if not ignores_reissues or _is_between_taps(branches)]
+    if not conflicts:
         return account
     uncorroborated = uncorroborated_revoked_taps(account.history, is_revoked)
     children = index_by_record_read(account.history)
-    starts = (txn for branches in account.conflicts for txn in branches.facts if txn in uncorroborated)
+    starts = (txn for branches in conflicts for txn in branches.facts if txn in uncorroborated)
     branches = (list(walk_branch(start, children)) for start in starts)
     gone = {txn for branch in branches if not (vouched and vouched(branch)) for txn in branch}
     return exclude_transactions(account, gone) if gone else account
+
+
+def _is_between_taps(branches: ConflictBranches) -> bool:
+    return sum(txn.operation != MOVED_AWAY for txn in branches.facts) > 1
 
 
 def is_vouched_for(guest_records: Collection[bytes], read: ReadRecords, branch: Sequence[Transaction]) -> bool:
