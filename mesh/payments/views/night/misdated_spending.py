@@ -6,6 +6,8 @@ If the logs contradict a clock, the standard outcomes assume the error that woul
   is reliably before it, or the replacing till knew of it.
 * A top-up that is dated after it was the owner's, and does not offset a finder's purchases.
 
+A torn top-up whose entry was written only after the loss is the owner's too, and makes no earlier purchase a finder's.
+
 Suppose that a guest tops up 70.00 at 17:00 and reports the loss at 18:00, and that a bar then sells for 40.00 "at
 03:10". The guest is owed 70.00.
 """
@@ -44,9 +46,28 @@ class _LostWristband:
         for cutoff, earlier in cutoffs:
             for tap, stamp in self._taps_that_may_follow(cutoff, earlier):
                 (later if stamp.time_ms > cutoff.time_ms else maybe_later).add(tap)
-        top_ups = (tap for tap in later if tap.operation in TOP_UPS and self._may_precede(tap, cutoffs))
+        torn = {tap for tap in self._taps if self._is_committed_late(tap, cutoffs)}
+        top_ups = (tap for tap in later | torn if tap.operation in TOP_UPS and self._may_precede(tap, cutoffs))
         debits = frozenset(tap for tap in maybe_later - later if tap.delta_minor < 0)
-        return Doubts(misdated=debits, owners_top_ups=frozenset(tap.written for tap in top_ups))
+        return Doubts(
+            misdated=debits,
+            owners_top_ups=frozenset(tap.written for tap in top_ups),
+            owners_purchases=frozenset(tap.written for tap in later if self._only_follows(torn, tap, cutoffs)),
+        )
+
+    def _is_committed_late(self, tap: Transaction, cutoffs: list[tuple[Stamp, set[bytes]]]) -> bool:
+        committed_ms = self._cards.time_ms(self._card, tap)
+        is_after_cutoff = any(committed_ms >= cutoff.time_ms for cutoff, _ in cutoffs)
+        return is_after_cutoff and self._evidence.stamp(self._card, tap).time_ms < committed_ms
+
+    def _only_follows(self, torn: set[Transaction], tap: Transaction, cutoffs: list[tuple[Stamp, set[bytes]]]) -> bool:
+        """Return True if the tap follows one of these top-ups on the chip, but is reliably before every cutoff."""
+        records = ancestry(tap.written, self._writers)
+        led_up = [other for other in self._taps if other.written in records]
+        if torn.isdisjoint(led_up):
+            return False
+        stamps = (self._evidence.stamp(self._card, other) for other in led_up)
+        return not any(self._evidence.may_follow(stamp, cutoff) for stamp in stamps for cutoff, _ in cutoffs)
 
     def _find_cutoffs(self) -> Iterator[tuple[Stamp, set[bytes]]]:
         """Yield the times of the block and of the replacement, each with the records that certainly precede it."""

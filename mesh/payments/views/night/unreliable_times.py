@@ -27,13 +27,14 @@ from mesh.errors import PeerError
 from mesh.payments.entries.fields import TIME_MS
 from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.entries.tap_body import TapBody, decode_tap
-from mesh.payments.entries.transaction import Transaction
-from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.entries.transaction import BLANK, Transaction
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.payments.views.night.clock_reports import ClockReports
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import CLOCK_SKEW_MS_MAX
 from mesh.payments.views.wristbands.account import index_by_record_read, walk_branch
 from mesh.payments.views.wristbands.late_purchases import ancestry
+from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 
 _NEIGHBOURS: Final = 32
 """How many entries of its log are read on each side of a tap."""
@@ -69,7 +70,7 @@ class TimeEvidence:
         self.stamp = cache(self._find_stamp)
 
     def _find_stamp(self, card: bytes, tap: Transaction) -> Stamp:
-        log_id, time_ms = self._cards.log_id(tap), self._cards.time_ms(card, tap)
+        log_id, time_ms = self._cards.log_id(tap), self._begun_ms(card, tap)
         genesis = self._closes.geneses[log_id]
         device, night = genesis.certificate, stated_night(genesis)
         has_restarted = self._money_logs(device.serial, night)[:1] != [log_id]
@@ -78,6 +79,28 @@ class TimeEvidence:
         else:
             late_ms = self._late_by_order_ms(log_id, tap, time_ms, has_restarted=has_restarted)
         return Stamp(device, time_ms, night, late_ms, self._follows_later_tap(card, tap, time_ms), has_restarted)
+
+    def _begun_ms(self, card: bytes, tap: Transaction) -> int:
+        """A torn top-up's entry may be written hours later. Its till has logged the tear, and that time counts."""
+        committed_ms = self._cards.time_ms(card, tap)
+        if tap.operation not in TOP_UPS:
+            return committed_ms
+        entries = self._entries_of_tear(card, tap)
+        batches = (batch for log_id, seq in entries for batch in self._holdings.batches(log_id, seq, seq))
+        times_ms = (batch.fields[0][TIME_MS] for batch in batches)
+        return min(committed_ms, max(times_ms, default=committed_ms))
+
+    def _entries_of_tear(self, card: bytes, tap: Transaction) -> Iterator[tuple[bytes, int]]:
+        """Yield its till's sightings of the record that it read. A blank wristband has only the answer "kept"."""
+        views = self._holdings.views
+        serial = self._closes.geneses[self._cards.log_id(tap)].certificate.serial
+        if tap.consumed == BLANK:
+            answers = views.kept_top_ups.trusted(serial)
+            yield from ((entry.log_id, entry.seq) for entry, kept in answers if kept.tap.tap_id == tap.tap_id)
+        for entry, sealed in self._cards.sightings.entries(card):
+            log_id = self._cards.log_ids()[entry.log]
+            if views.trust.author(log_id) == serial and record_hash(sealed[:RECORD_BYTES]).startswith(tap.consumed):
+                yield log_id, entry.seq
 
     def may_follow(self, stamp: Stamp, other: Stamp) -> bool:
         """Return True if `stamp` is later than `other`, or is earlier only by an unreliable time."""
@@ -143,7 +166,7 @@ class TimeEvidence:
 
     def _times(self, card: bytes, taps: Iterable[Transaction]) -> Iterator[tuple[DeviceCertificate, int]]:
         for tap in taps:
-            yield self._closes.geneses[self._cards.log_id(tap)].certificate, self._cards.time_ms(card, tap)
+            yield self._closes.geneses[self._cards.log_id(tap)].certificate, self._begun_ms(card, tap)
 
     # -- The night's number ----------------------------------------------------------------------------------------
 

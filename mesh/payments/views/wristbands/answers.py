@@ -115,7 +115,7 @@ def _decide_block(
     """Credit the finder's taps, and list the rest as the guest's. Earlier decisions about single taps stay."""
     named = case.account.disputed.intersection(tap.written for tap in use.taps)
     if choice != Choice.GUEST:
-        named |= {tap.written for tap in use.taps} - use.decided - source.doubts(case.card).owners_top_ups
+        named |= {tap.written for tap in use.taps} - use.decided - source.doubts(case.card).owners
     selection = choose_guest_branch(source, case, use.taps[0], named)
     return draft_decision(source, case, CaseAction.CREDIT, selection.kept, config, selection.disputed)
 

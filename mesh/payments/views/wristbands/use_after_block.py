@@ -40,6 +40,13 @@ class Doubts(NamedTuple):
     """The records of the top-ups that follow them only by such a time. They offset nothing."""
     on_copies: frozenset[Transaction] = frozenset()
     """The taps that read a record which another chip is known to have overwritten."""
+    owners_purchases: frozenset[bytes] = frozenset()
+    """The records of the taps that seem later than the block only because a torn top-up was committed after it."""
+
+    @property
+    def owners(self) -> frozenset[bytes]:
+        """The records that are not a finder's. Beside a copy, an early purchase need not be the owner's."""
+        return self.owners_top_ups if self.on_copies else self.owners_top_ups | self.owners_purchases
 
 
 NO_DOUBTS: Final = Doubts()
@@ -112,7 +119,7 @@ def unreimbursed_minor(cards: Wristbands, card: bytes, blocked_ms: int | None, d
     """Return how much the owner still bears of what somebody else may have spent."""
     account = cards.account(card)
     uses = find_use_after_block(cards, card, blocked_ms, doubts)
-    records = account.disputed.union(tap.written for use in uses for tap in use.taps) - doubts.owners_top_ups
+    records = account.disputed.union(tap.written for use in uses for tap in use.taps) - doubts.owners
     taps = [tap for tap in moving_money(account.counted) if tap.written in records]
     sales = {(tap.author, tap.tap_id) for tap in taps}
     taps += [tap for tap in account.counted if (tap.author, tap.voided) in sales]
