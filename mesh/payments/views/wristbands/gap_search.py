@@ -149,6 +149,7 @@ def search_history(
     disputes_all = disputes_missing_writes(account)
     reissues = {logged[data] for txn, data in taps if txn.operation == Operation.REISSUE}
     is_by_branch = rules_of(account.rules).measures_gaps_by_branch
+    attributes_lost_taps = rules_of(account.rules).attributes_lost_taps
 
     for data in sorted(ends, key=lambda data: (ends[data].seq, data)):
         record = ends[data]
@@ -162,6 +163,11 @@ def search_history(
         is_aborted = _is_aborted(witness, cards.given_up_by(record.hash))
         # Only such a credit still counts if all missing writes are disputed (spec/money.md, "Balances").
         is_signed_credit = witness.log_key is not None and data not in logged and change_minor > 0
+        # A trusted device that signed the next record has read this one, whoever wrote it.
+        is_start_read = (
+            attributes_lost_taps and witness.log_key is not None and is_parent(record.parent, location.start.hash)
+        )
+        needed = {record} if is_start_read else {location.start, record}
         yield HistoryGap(
             card=card,
             record=record,
@@ -170,7 +176,7 @@ def search_history(
             amounts=amounts,
             change_minor=change_minor,
             is_change_exact=location.is_certain,
-            is_corroborated={location.start, record} <= {BLANK_WRISTBAND, *corroborated},
+            is_corroborated=needed <= {BLANK_WRISTBAND, *corroborated},
             is_aborted=is_aborted,
             is_untrusted=data in logged,
             is_disputed=record.hash in disputed or (disputes_all and not is_signed_credit),
