@@ -88,7 +88,8 @@ _REMEDIES: Final[dict[Reason, str]] = {
     ),
     ClaimHold.POSSIBLE_REPLACEMENT: ListClaims().offer(
         "It is paid once the totals, or what a trader's lost till took, include that money. If they lack it, ask the "
-        "guest whether a wristband was replaced. Reject a claim for the old one, and 'choose' any other."
+        "guest whether a wristband was replaced. Reject a claim for the old one. If that was used or paid out since, "
+        "deduct the amount from the new one, less the cap on copies. Then 'choose' any other claim."
     ),
     ClaimHold.RETURNED: advise(
         "The guest can claim again. Otherwise ",

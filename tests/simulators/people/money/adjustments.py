@@ -25,6 +25,7 @@ from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.wristbands.adjustments import adjustment_id, second_subject
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
+from mesh.payments.views.wristbands.payouts import paid_out_minor
 from tests.simulators.people.money.cases import Case
 from tests.simulators.people.money.festival import TODAY, Festival, action
 from tests.simulators.people.money.steps import Step
@@ -169,6 +170,20 @@ def repay_till(festival: Festival, guest: Guest, deal: Deal, cents: int, wristba
             cents -= part * bool(_correct(festival, part, _wristband(festival, band), till, night))
     if cents and _correct(festival, cents, _VENUE, till, night):
         guest.borne_for_tills += cents
+
+
+def deduct_use_of_replaced(festival: Festival, guest: Guest, old: Wristband) -> None:
+    """Take from a lost till's replacement what the old wristband has used of the same money, beyond the cap."""
+    move = next((deal for deal in guest.of(Flow.MOVE) if deal.wristband is old.replaced_by), None)
+    if move is None:
+        return
+    later = (deal for deal in guest.deals if deal.wristband is old and deal.moment not in move.knew)
+    spent = -total(deal for deal in later if festival.truth.is_trusted(deal, festival.venue.office.name))
+    left = festival.payable(old)
+    twice = min(spent + paid_out_minor(left.payouts), move.amount - left.amount_minor)
+    cents = min(twice - festival.venue.layout.copy_cap, festival.payable(old.newest).amount_minor)
+    if cents > 0:
+        repay_till(festival, guest, move, cents, [old.newest])
 
 
 def correct_torn_top_ups(festival: Festival, guest: Guest) -> None:

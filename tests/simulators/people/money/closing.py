@@ -8,7 +8,7 @@ from mesh.core.kinds import Kind
 from mesh.office.adjustments.expiry import plan_restoration
 from mesh.office.closing.held_balances import stand_in_outcomes
 from mesh.office.closing.outcome import Answers
-from mesh.office.payouts.holds import ClaimHold
+from mesh.office.payouts.holds import ClaimHold, HeldBack
 from mesh.office.payouts.planning import event_config, plan_run
 from mesh.office.payouts.selection import ClaimStatus, classify_claims
 from mesh.office.tickets.books import Fate
@@ -153,7 +153,7 @@ def _follow_up_claims(festival: Festival) -> None:
     """Guests claim with each number that was not replaced, and again if the page asks them to."""
     for held in plan_run(festival.office, festival.claims).held:
         if {ClaimHold.COMPETING, ClaimHold.REPLACED_WRISTBAND, ClaimHold.LOST_WRISTBAND}.intersection(held.reasons):
-            payouts.reject_claims(festival, held.wristband)
+            _choose_claim(festival, held)
     for person in (one for one in festival.people.values() if one.guest.claims):
         for band in (band for band in person.wristbands if person.guest.claims_replaced or not band.is_replaced):
             _claim(festival, person, band)
@@ -169,7 +169,18 @@ def _follow_up_claims(festival: Festival) -> None:
         if ClaimHold.POSSIBLE_REPLACEMENT in held.reasons and treasurer.is_credited_anew(festival, held.wristband):
             payouts.dismiss_claims(festival, held.wristband)
         elif {ClaimHold.LOST_WRISTBAND, ClaimHold.POSSIBLE_REPLACEMENT}.intersection(held.reasons):
-            payouts.reject_claims(festival, held.wristband)
+            _choose_claim(festival, held)
+
+
+def _choose_claim(festival: Festival, held: HeldBack) -> None:
+    """Follow the hold's remedy first. The guest says which wristband a lost till has replaced."""
+    cards = festival.counters.cards
+    if festival.is_hurried and ClaimHold.POSSIBLE_REPLACEMENT in held.reasons:
+        for guest, old in festival.wristbands():
+            if cards[old.newest] == held.wristband and treasurer.is_credited_anew(festival, cards[old]):
+                payouts.dismiss_claims(festival, cards[old])
+                adjustments.deduct_use_of_replaced(festival, guest, old)
+    payouts.reject_claims(festival, held.wristband)
 
 
 def _claim(festival: Festival, person: Person, band: Wristband) -> None:
