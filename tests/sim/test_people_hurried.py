@@ -21,6 +21,9 @@ OWN_TILL = "place_register#3"
 CLONED = "top_up=50 copy partition@C thief.buy@C=20 buy"
 FIRST_CLONE = "top_up=100 copy partition@C thief.buy@C=20 buy=5"
 ISSUED_AFRESH = "top_up=50 partition@B lose_wristband ask_at_till!dc next_night top_up@B"
+TORN = "top_up partition@B top_up=50!ac"
+WAIT = "Bob.check_balance@C " * 6
+REPLACED_AT_A_LOST_TILL = "partition@B lose_wristband ask_at_till@B lose@B buy"
 READ_BY_A_VOIDED_SALE = "top_up@B=30 partition buy lose buy lose_wristband ask_at_till void_sale"
 
 STORIES = {
@@ -47,6 +50,9 @@ STORIES = {
     "forged_top_up_is_rejected": "top_up steal@B top_up_for_free=30 revoke",
     "forged_top_up_hides_behind_a_lost_sale": (
         "top_up partition@B steal@B top_up_for_free=30 partition@C buy@C=2 buy@C=2 lose@C check_balance"
+    ),
+    "lost_sale_after_a_revoked_tills_is_accepted": (
+        "top_up@B=30 partition@B partition buy lose revoke buy find pay_out lose check_balance"
     ),
     "torn_top_up_is_accepted": "top_up top_up=30!bc",
     "torn_top_up_is_paid_once": "top_up pay_once=30",
@@ -111,9 +117,26 @@ STORIES = {
     "lost_replacement_costs_at_most_the_cap": (
         f"{OWN_TILL} top_up=300 partition lose_wristband ask_at_till lose buy claim_every_number"
     ),
+    "finder_of_what_a_lost_till_replaced_costs_at_most_the_cap": f"top_up=100 {REPLACED_AT_A_LOST_TILL} spree",
+    "rest_of_what_a_lost_till_replaced_is_not_paid_too": (
+        f"top_up=100 {REPLACED_AT_A_LOST_TILL} thief.buy=50 claim_every_number"
+    ),
+    "purchase_that_a_lost_replacement_lacked_costs_at_most_the_cap": (
+        "top_up=300 partition@B buy=50 lose_wristband ask_at_till@B lose@B buy"
+    ),
+    "replacement_undoes_no_purchase_at_a_till_that_is_stolen_later": (
+        "top_up partition buy@B lose_wristband ask_at_till steal@B"
+    ),
     "expiry_before_a_late_replacement_charges_nothing": (
         "top_up=300 partition lose_wristband ask_at_till spree@C end_event expire tills:1 bars:2"
     ),
+    "torn_top_up_pays_for_no_finder_after_a_block": f"{TORN} lose_wristband report_loss thief.buy@B",
+    "torn_top_up_pays_for_no_finder_after_a_replacement": f"{TORN} lose_wristband ask_at_till thief.buy@B",
+    "torn_top_up_pays_for_no_finder_at_a_stopped_clock": (
+        "top_up stop_clock@B top_up=50!ac lose_wristband report_loss thief.buy@B"
+    ),
+    "torn_top_up_moves_no_purchase_behind_a_block": f"{TORN} buy@B lose_wristband report_loss thief.buy@B=5 {WAIT}",
+    "torn_top_up_moves_no_purchase_behind_a_replacement": f"{TORN} buy@B {WAIT} lose_wristband ask_at_till",
     # Clones
     "clone_is_reimbursed": CLONED,
     "unsynced_top_ups_hide_a_second_copy": (
@@ -132,6 +155,7 @@ STORIES = {
     "clones_cash_payout_is_reimbursed": "top_up=30 copy partition thief.pay_out buy@B=2",
     "own_purchase_arrives_after_a_reimbursement": "top_up copy partition buy=5 thief.buy@B ask_at_office ask_at_till@B",
     # Traders
+    "bar_is_paid_for_a_cancelled_sale_that_it_may_have_repeated": "place_register@C top_up buy@C!ac pay_out lose@C",
     "credited_top_up_is_charged_to_its_trader_once": "top_up partition@B top_up@B lose@B revoke credit_top_ups buy=5",
     "trader_loses_a_till_with_top_ups": "top_up partition@B top_up@B=50 buy@B lose@B check_balance commission:10",
     "trader_is_not_charged_for_a_replacement": "top_up@B=30 partition lose_wristband ask_at_till lose buy",
@@ -193,6 +217,18 @@ def test_top_up_that_was_read_before_the_theft_has_no_excuse(monkeypatch):
     assert not outcome.violations and Excuse.UNPROVEN_TAP not in outcome.excused, f"\n{outcome}"
     monkeypatch.setattr(TheftTimes, "find_cleared", lambda *_: set())
     assert Assertion.GUEST_WHOLE in run_history(history).broken
+
+
+def test_clone_that_repeats_a_cancelled_sale_leaves_no_fork():
+    def observe(story):
+        assert not (outcome := run_history(parse_history(f"{story} hurried"))).violations, f"\n{outcome}"
+        with after(story) as event:
+            cards, (card,) = event.office.views.cards, event.counters.cards.values()
+            taps = sorted((record, tap.consumed, tap.delta_minor) for tap, record in cards.taps(card))
+            return taps, cards.aborted_writes(card), cards.sightings.records(card), cards.account(card).conflicts
+
+    by_clone = observe("Bob.top_up=30 Bob.copy Bob.buy=5!ac Bob.thief.buy=5 Bob.buy")
+    assert by_clone == observe("Bob.top_up=30 Bob.copy Bob.buy=5!dc Bob.buy=5 Bob.buy")
 
 
 def test_lost_replacement_above_the_cap_has_no_excuse(monkeypatch):

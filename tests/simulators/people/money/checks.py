@@ -231,7 +231,7 @@ def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[C
     for statement in statements:
         lacking.traders[statement.trader] = _check_trader(festival, tolerance, statement)
     _check_drawers(festival)
-    _check_bars(festival)
+    _check_bars(festival, tolerance)
     for message in festival.bank.irregularities({guest.name for guest in festival.truth.guests}):
         festival.require(False, Assertion.FILES_RIGHT, message)
     return lacking
@@ -378,7 +378,7 @@ def _check_drawers(festival: Festival) -> None:
         festival.require(cash == expected.get(serial, 0), Assertion.TRADER_PAID, message)
 
 
-def _check_bars(festival: Festival) -> None:
+def _check_bars(festival: Festival, tolerance: Tolerance) -> None:
     """Sales are reported at the bar that made them. Missing taps have no time, so those histories are left out."""
     deals = [one for one in festival.truth.deals() if one.bar]
     if all(festival.truth.is_trusted(one, festival.venue.office.name) for one in deals):
@@ -386,4 +386,6 @@ def _check_bars(festival: Festival) -> None:
         for bar in SELLERS:
             sold = -total(one for one in deals if one.bar == bar and one.flow is Flow.GOODS)
             message = f"{bar} has sold {euros(sold)}, and its takings are {euros(reported.get(bar, 0))}"
-            festival.require(sold == reported.get(bar, 0), Assertion.TRADER_PAID, message)
+            in_doubt = tolerance.cancelled_in_doubt(one for one in deals if one.bar == bar and one.flow is Flow.GOODS)
+            repeated = Excuse.CANCELLED_TAP.up_to(-sum(min(0, one.amount) for one in in_doubt))
+            festival.require_within(reported.get(bar, 0) - sold, repeated, Assertion.TRADER_PAID, SELLERS[bar], message)

@@ -273,7 +273,7 @@ class HurriedTolerance(Tolerance):
         trusted = [tap for tap in taps if self._counts(tap)]
         own = [tap for tap in trusted if tap.by_owner]
         thefts = [tap for tap in trusted if not tap.by_owner]
-        forked = {theft for theft in thefts for tap in own if not (theft.follows(tap) or tap.follows(theft))}
+        forked = {theft for theft in thefts for tap in own if not (_continues(theft, tap) or _continues(tap, theft))}
         late = {theft for theft in thefts if theft.is_after_report or theft.is_after_replacement}
         return max(0, -total(forked | late))
 
@@ -419,6 +419,16 @@ def _is_replacement(deal: Deal, guest: Guest) -> bool:
     return (
         deal.flow is Flow.MOVE and is_first_write and any(old.replaced_by is deal.wristband for old in guest.wristbands)
     )
+
+
+def _continues(later: Deal, earlier: Deal) -> bool:
+    """Return True if the chip had the earlier tap's record, even if a cancelled twin of that tap wrote it there."""
+    write = later.previous
+    while write is not None and write is not earlier:
+        if write.is_cancelled and write.states == earlier.states:
+            return True
+        write = write.previous
+    return write is not None
 
 
 def _empties_chip(deal: Deal) -> bool:

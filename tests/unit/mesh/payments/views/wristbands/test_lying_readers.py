@@ -185,6 +185,17 @@ def test_new_rules_apply_retroactively_in_the_ledger(tmp_path: Path) -> None:
 
 
 @pytest.mark.proves("B10")
+def test_reissue_does_not_contradict_a_sale() -> None:
+    scenario, new = Scenario(None), Wristband(VENUE, 2)
+    known_to_till = scenario.band.clone()
+    scenario.band.sell(scenario.liar, 900)
+    new.reissue(scenario.till, known_to_till, 5000)
+    assert scenario.balance(scenario.view_after_revoking(LIAR)) == -900
+    known_to_till.sell(scenario.bar, 650)
+    assert scenario.balance(scenario.view_after_revoking(LIAR)) == -650, "a tap that read the chip does"
+
+
+@pytest.mark.proves("B10")
 def test_reissue_does_not_corroborate_a_false_sale() -> None:
     scenario, new = Scenario(None), Wristband(VENUE, 2)
     lie = scenario.band.clone()
