@@ -50,6 +50,8 @@ class ReplacedAccount:
     """What those have spent or paid out."""
     deducted: frozenset[bytes] = frozenset()
     """The records of the taps that the till lacked, but that precede the replacement because the ledger had them."""
+    cancelled_minor: int = 0
+    """The cancelled credits that were on the chip, so that the till may have moved them."""
 
     @property
     def shortfall_minor(self) -> int:
@@ -71,11 +73,11 @@ class ReplacedAccount:
         own_purchases_minor = sum(purchase.amount_minor for purchase in self.purchases if purchase.is_own)
         office_debits_minor = disposed_minor(self.account, despite_cases=charges_all_debits)
         received_twice_minor = office_debits_minor + self.duplicated_minor
-        if charges_all_debits and self._has_rejected_taps:
-            # The till may have moved a credit that was rejected since. Its adjustment has no amount, so the credit
-            # shows only as a shortfall that no purchase explains.
-            unexplained_minor = self.own_shortfall_minor - own_purchases_minor
-            received_twice_minor = max(received_twice_minor, unexplained_minor)
+        # If the till has moved a credit that does not count, that shows as a shortfall which no purchase explains.
+        unexplained_minor = self.own_shortfall_minor - own_purchases_minor
+        if not (charges_all_debits and self._has_rejected_taps):  # A rejection has no amount to limit it by.
+            unexplained_minor = min(unexplained_minor, received_twice_minor + self.cancelled_minor)
+        received_twice_minor = max(received_twice_minor, unexplained_minor)
         if with_purchases:
             received_twice_minor += own_purchases_minor
         return min(received_twice_minor, self.own_shortfall_minor)

@@ -12,6 +12,7 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.cancelled_credits import cancelled_on_chip_minor
 from mesh.payments.views.wristbands.late_purchases import deducted_by_ledger, find_late_purchases
 from mesh.payments.views.wristbands.reimbursements import reimbursed_minor
 from mesh.payments.views.wristbands.reissues import latest_review, outgoing_reissues, transferred_minor
@@ -55,6 +56,7 @@ def assess_replaced(cards: Wristbands, card: bytes, account: WristbandAccount | 
         rejected=rejected,
         duplicated_minor=max(0, moved_to_rejected_minor - sum(rejected.values())),
         deducted=deducted_by_ledger(cards, card, account, first_reissue),
+        cancelled_minor=cancelled_on_chip_minor(cards, card, account),
     )
 
 
