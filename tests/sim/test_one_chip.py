@@ -5,6 +5,7 @@ import pytest
 from mesh.office.closing.plan import plan_closing
 from tests.simulators.people.money import closing
 from tests.simulators.people.money.scenes import after
+from tests.simulators.people.money.search import parse_history, run_history
 
 KEPT = "top_up=10 top_up=50#4!bc"
 ONE_CHIP = {
@@ -41,3 +42,38 @@ def test_late_commit_is_no_clone(story):
 def test_top_up_on_a_copy_is_a_clone(story):
     is_cloned, rows = read(story)
     assert is_cloned and "Cloned wristbands" in rows
+
+
+REPLACED = "lose_wristband ask_at_till@B"
+TORN_OFFLINE = "top_up=50 copy partition@A top_up=50#4"
+CHARGES = {
+    "own payout beside a torn void": (
+        "give_allowance return_cups buy@B void_sale@B!bcx pay_out lose_wristband refund_purchase ask_at_till",
+        0,
+    ),
+    "own purchase that the till knew": (ONE_CHIP["purchase before the replacement"], 0),
+    "own purchase that the till lacked": (ONE_CHIP["own purchase"], 0),
+    "only the finder's purchase": (f"{KEPT} partition@C buy@C=2 {REPLACED} thief.buy@C=5", 5_00),
+    "clone beside an ordinary top-up": (f"top_up=50 copy partition@C thief.buy@C=20 top_up {REPLACED}", 20_00),
+    "clone beside a torn top-up that was seen": (
+        f"{TORN_OFFLINE}!ac check_balance@B partition@C thief.buy@C=20 {REPLACED}",
+        20_00,
+    ),
+    # The next two leave the same entries.
+    "own purchase after a lost write": (f"{TORN_OFFLINE}!bc buy@C=20 {REPLACED}", 0),
+    "clone beside a torn top-up that nobody saw": (f"{TORN_OFFLINE}!ac thief.buy@C=20 {REPLACED}", 0),
+}
+
+
+@pytest.mark.parametrize(("story", "cost"), CHARGES.values(), ids=CHARGES)
+def test_torn_credit_gets_no_own_spending_reimbursed(story, cost):
+    with after(story) as event:
+        closing.gather(event)
+        plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings())
+    assert sum(row.cost_minor for row in plan.outcomes) == cost
+
+
+@pytest.mark.parametrize("story", [story for story, _ in CHARGES.values()][:-1], ids=list(CHARGES)[:-1])
+def test_everyone_gets_the_right_amount(story):
+    outcome = run_history(parse_history(f"{story} hurried"))
+    assert not outcome.violations, f"\n{outcome}"

@@ -6,7 +6,8 @@ from functools import cache, cached_property
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.payments.entries.tap_body import TapBody, decode_tap
-from mesh.payments.entries.transaction import Transaction
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
+from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.remedies import advise
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.holdings import Holdings
@@ -66,7 +67,8 @@ class HeldCases:
 
     def doubts(self, card: bytes) -> Doubts:
         misdated = find_misdated(self.holdings, self._times, card)
-        return misdated._replace(on_copies=find_hidden_forks(self._cards, card))
+        sighted = frozenset(record_hash(sealed)[:HASH_PREFIX_BYTES] for sealed in self._cards.sightings.records(card))
+        return misdated._replace(on_copies=find_hidden_forks(self._cards, card), sighted=sighted)
 
     def is_replaced_by_override(self, card: bytes) -> bool:
         return is_replaced_by_override(self._cards, card, self._unapproved)

@@ -56,7 +56,7 @@ class ConflictBranches:
     """The sum of the debits along each branch."""
     basis: Basis = Basis.TAPS
     late_credits: frozenset[Transaction] = field(default=frozenset(), compare=False)
-    """The `facts` that may never have reached a chip (:func:`_late_credits`). They change only how a case is named."""
+    """The `facts` that may never have reached a chip (:func:`_late_credits`). They change no balance."""
 
     @property
     def at_risk_minor(self) -> int:
