@@ -20,7 +20,7 @@ rules apply, but with one shared key there are no unknown writers and nothing ne
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
@@ -138,6 +138,12 @@ class UnreadableWristband:
     unproven: WristbandRecord | None
     version: int = RECORD_VERSION
     """The record version that this chip stores."""
+    slots: tuple[bytes, bytes] | None = field(default=None, compare=False, repr=False)
+    """What was read, if the writer's certificate could make it valid."""
+
+    def names_card(self, card: bytes) -> bool:
+        """Return True if an unknown writer's record is for this wristband id, and was not copied from another chip."""
+        return self.unproven is not None and self.unproven.card == card
 
 
 type CardView = BlankWristband | ValidWristband | InconsistentWristband | UnreadableWristband
@@ -316,7 +322,8 @@ def _resolve_two_valid(first: Slot, second: Slot) -> CardView:
 def _resolve_one_valid(valid: Slot, other: Slot, *, idle: int) -> CardView:
     assert valid.record is not None
     if other.state is SlotState.UNKNOWN_WRITER and other.record is not None and is_child(other.record, valid.record):
-        return UnreadableWristband(other.record)
+        slots = (valid.sealed, other.sealed) if idle else (other.sealed, valid.sealed)
+        return UnreadableWristband(other.record, slots=slots)
     return ValidWristband(valid.record, valid.sealed, idle=idle, previous=None, is_torn=_needs_erase(other))
 
 
@@ -328,7 +335,8 @@ def _resolve_none_valid(first: Slot, second: Slot) -> CardView:
         return BlankWristband(idle, _needs_erase(other), version)
     for slot in (first, second):
         if slot.state is SlotState.UNKNOWN_WRITER and slot.record is not None:
-            return UnreadableWristband(slot.record, version)
+            slots = (first.sealed, second.sealed) if version == RECORD_VERSION else None
+            return UnreadableWristband(slot.record, version, slots)
     return UnreadableWristband(None, version)
 
 

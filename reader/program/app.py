@@ -197,6 +197,7 @@ class _ReaderApp:
         )
         self.tap_loop.until_painted = self._live.wait_painted
         self.tap_loop.on_read = equipment.register.sightings.add
+        self.tap_loop.restore_unverified(equipment.register.sightings.unverified_slots())
         register = equipment.register
         self._night = NightKeeper(
             device,

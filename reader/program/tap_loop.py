@@ -5,7 +5,7 @@ commit) run in one worker-thread call. A tap therefore never waits for the event
 thread handoffs that each cost as much as a signature. A crash leaves a durable intent, resolved at the next start.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from functools import partial
@@ -136,6 +136,10 @@ class TapLoop:
     def follow(self, recovery: RegisterRecovery) -> None:
         """Number receipts and drop overtaken orders according to the entries that the register has lost."""
         self._recovery, self._checkout.receipt_floor = recovery, recovery.receipt_floor
+
+    def restore_unverified(self, reads: Iterable[tuple[bytes, bytes]]) -> None:
+        """Take over the slots that an earlier process could not verify, and log their records once that is possible."""
+        self._checkout.unverified.restore(reads)
 
     def _follow_history(self) -> None:
         if self._recovery is not None and (returned := self._recovery.take_returned()) is not None:

@@ -34,7 +34,7 @@ from mesh.payments.entries.wristband_record import decode_record, key_id, reader
 from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.online_check import CheckRequest
 from mesh.payments.views.wristbands.standing import WristbandStanding
-from reader.card import ValidWristband, record_of, seal
+from reader.card import UnreadableWristband, ValidWristband, record_of, seal
 from reader.orders.giveaways import giveaway_drafts, giveaway_of
 from reader.orders.intent import NO_SALES, Intent, IntentDraft, OpenIntent, SalesState
 from reader.orders.operations import TOP_UP_VOID
@@ -53,6 +53,7 @@ from reader.tap.ports import JournalTransaction, ReaderIdentity, TapVenue
 from reader.tap.recovery import ReturnedEntries, apply_returned_entries, ask_about_card_refund, is_at_rest
 from reader.tap.state import order_notice
 from reader.tap.torn_credits import drop_credited_top_up, find_credit_of_replaced, post_read_credit
+from reader.tap.unverified_reads import UnverifiedReads
 from reader.tap.venue_views import inspect_wristband
 from reader.wristbands.authorisation import AuthorisingDevice, PresentedWristband
 from reader.wristbands.offline_limits import OnlineCheckState
@@ -179,6 +180,10 @@ def _release_draft(approval: Approval) -> EntryDraft:
     return EntryDraft(Lane.CONTROL, Kind.APPROVAL_RELEASE, approval.encode_release())
 
 
+def _sealed_records(view: ValidWristband, slots: tuple[bytes, bytes]) -> list[bytes]:
+    return [view.sealed, slots[view.idle]] if view.previous else [view.sealed]
+
+
 type CheckoutAction = JournalTransaction | events.WriteSlot | events.ReadBack | events.Show | events.RequestCardPayment
 type _CommitInputs = tuple[OpenIntent, int, frozenset[Role], SavedOrder | None, CardRefund | None]
 type ChipResponse = events.SlotWritten | events.SlotRead | events.WristbandLost
@@ -216,6 +221,7 @@ class Checkout:
         """The nonces of the card refunds and card top-ups that staff have seen since start-up."""
         self._last_read: tuple[bytes, list[bytes]] | None = None
         """The latest wristband and its records. :meth:`tick` examines them, so that no tap waits for that."""
+        self.unverified = UnverifiedReads()
         self._sightings_logged = 0
         self._completed = set[bytes]()
         """The tap ids that this process has completed. An entry without effect must not be repeated forever."""
@@ -315,7 +321,9 @@ class Checkout:
             old = decode_record(phase.basket.about)
             presented = replace(presented, replaced=self._venue.settlement_status(old.card, old))
         if isinstance(view := presented.view, ValidWristband) and view.record.card == presented.card:
-            self._last_read = presented.card, [view.sealed, slots[view.idle]] if view.previous else [view.sealed]
+            self._last_read = presented.card, _sealed_records(view, slots)
+        elif isinstance(view, UnreadableWristband) and view.names_card(presented.card):
+            self.unverified.add(view)
         return events.WristbandRead(presented, began_us)
 
     def would_write(self, read: events.WristbandRead) -> bool:
@@ -363,8 +371,11 @@ class Checkout:
         return self._venue.is_unposted_write(intent.card, record_hash(intent.written)) and not self._storage_obstacle()
 
     def _log_sightings(self) -> None:
-        """Log the unexplained records last read."""
+        """Log the unexplained records last read, or else those of an earlier read that can now be verified."""
         read, self._last_read = self._last_read, None
+        if read is None and (verified := self.unverified.pop_verified(self._venue.keys_by_id)):
+            view, slots = verified
+            read = view.record.card, _sealed_records(view, slots)
         if read is None or self._sightings_logged >= SIGHTINGS_LOGGED_MAX:
             return
         card, on_chip = read

@@ -102,6 +102,7 @@ class Station:
         identity = ReaderIdentity(self.certificate, self.enrolled, self.trust)
         self.checkout = Checkout(venue, identity, self._now_us, decode_open_intents(intents), sales)
         self.sightings = Sightings(self.as_device())
+        self.checkout.unverified.restore(self.sightings.unverified_slots())
         self._announce_start()
         self._run_effects()
 

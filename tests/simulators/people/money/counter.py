@@ -61,6 +61,8 @@ class Counters:
         self.rung_up_at_float: dict[str, int] = {}
         """By till, the cash that staff had said they took when they entered its latest float."""
         self._open: dict[bytes, Station] = {}
+        self._unverified: list[tuple[Station, Deal]] = []
+        """The writes that a reader has read without knowing their device. Until it does, anyone may have made them."""
 
     def new_chip(self, person: Person) -> Chip:
         guest = person.guest
@@ -155,6 +157,7 @@ class Counters:
     def attend(self) -> None:
         """Sync, and let the readers settle torn credits whose wristbands have been read elsewhere, or replaced."""
         self._venue.sync()
+        self._verify_readings()
         for station in dict.fromkeys(self._open.values()):
             if station in self._venue.readers and self._tick(station):
                 self._story.append(f"{station.name} settles a torn credit")
@@ -200,15 +203,30 @@ class Counters:
         if chip.state != read:
             self._venue.standings_oracle.on_chip_written(decode_record(chip.state.data[:RECORD_BYTES]))
         if station in self._venue.readers:
-            moment, deal = self._truth.knowledge.add(station.name), earlier
-            while deal is not None:
-                deal.seen.append(moment)
-                deal = deal.previous
+            if earlier is not None and not _knows_writer(station, earlier):
+                self._unverified.append((station, earlier))
+            else:
+                self._note_reading(station, earlier)
         if (intent := station.last_write) is not None:
             deal = self.deals.get(intent.tap_id) or self._open_deal(station, person, chip, intent)
             if chip.state != read:
                 deal.states, deal.previous, chip.last_deal = (read, chip.state), earlier, deal
         return self._observe(station, screens)
+
+    def _note_reading(self, station: Station, deal: Deal | None) -> None:
+        moment = self._truth.knowledge.add(station.name)
+        while deal is not None:
+            deal.seen.append(moment)
+            deal = deal.previous
+
+    def _verify_readings(self) -> None:
+        for station, deal in list(self._unverified):
+            if station in self._venue.readers and _knows_writer(station, deal):
+                for _ in range(2 * (len(self._unverified) + len(station.sightings.unverified_slots()))):
+                    self._tick(station)  # A tick examines one slot's writer.
+                self._unverified.remove((station, deal))
+                self._note_reading(station, deal)
+                self._venue.sync()
 
     def _open_deal(self, station: Station, person: Person, chip: Chip, intent: Intent) -> Deal:
         """The guest hands over cash or goods for a credit at once, and gets them for a debit after the green light."""
@@ -253,6 +271,13 @@ class Counters:
                 if tap_id not in posted:
                     deal.cents, deal.cash, deal.deposit, deal.is_cancelled = 0, 0, 0, True
         return screens
+
+
+def _knows_writer(station: Station, deal: Deal) -> bool:
+    """A MAC needs no certificate."""
+    if deal.wristband is None or not deal.wristband.is_signed or not deal.states:
+        return True
+    return bool(station.devices.sealing_keys(decode_record(deal.states[-1].data[:RECORD_BYTES]).reader))
 
 
 def is_notice(screen: Screen, notice: TapNotice) -> bool:
