@@ -43,8 +43,9 @@ def test_oldest_read_makes_room():
     with after("top_up") as event:
         written, blank = event.person(parse_history("buy").steps[0]).chips[-1].memory.content
         keys = event.office.devices.sealing_keys
-    reads = UnverifiedReads()
-    reads.restore([(written, blank)])
-    assert reads.pop_verified(keys) is not None
-    reads.restore([(written, blank), *((written[:-2] + n.to_bytes(2), blank) for n in range(UNVERIFIED_READS_MAX))])
-    assert not any(reads.pop_verified(keys) for _ in range(UNVERIFIED_READS_MAX + 1))
+        reads = UnverifiedReads()
+        reads.restore([(written, blank)])
+        assert reads.pop_verified(keys) is not None
+        damaged = ((written[:-2] + number.to_bytes(2), blank) for number in range(UNVERIFIED_READS_MAX))
+        reads.restore([(written, blank), *damaged])
+        assert not any(reads.pop_verified(keys) for _ in range(UNVERIFIED_READS_MAX + 1))

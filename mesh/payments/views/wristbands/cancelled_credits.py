@@ -20,6 +20,7 @@ def cancelled_on_chip_minor(cards: Wristbands, card: bytes, account: WristbandAc
     writes = cards.aborted_writes(card)
     if not writes or not rules_of(account.rules).completes_top_ups:
         return 0
+    repeated = {tap.written for tap in account.counted}  # The same till and amount make the same record again.
     consumed = {tap.consumed for tap in account.history}
     parents = {decode_record(sealed[:RECORD_BYTES]).parent for sealed in cards.seen_records(card)}
     # A posted gap starts after a known record. If no tap wrote one with that counter, it is the cancelled one.
@@ -29,6 +30,8 @@ def cancelled_on_chip_minor(cards: Wristbands, card: bytes, account: WristbandAc
     cancelled_minor = 0
     for write in sorted(writes, key=lambda write: -decode_record(write.record).seq):
         record, digest = decode_record(write.record), record_hash(write.record)
+        if digest[:HASH_PREFIX_BYTES] in repeated:
+            continue
         has_child = any(is_parent(parent, digest) for parent in parents)
         if has_child or digest[:HASH_PREFIX_BYTES] in consumed or record.seq in before_gaps:
             parents.add(record.parent)  # The write before it may have been cancelled too.
