@@ -59,3 +59,9 @@ def test_lost_tills_approved_payout_is_no_sale():
 def test_surplus_as_income_breaks_the_verdict(monkeypatch):
     monkeypatch.setattr("gateway.settlement.journal.entries.has_lost_till", lambda _: False)
     assert Assertion.VERDICT_TRUE in search.run_history(search.parse_history(LOST_TOP_UP)).broken
+
+
+def test_replacement_that_shares_a_gap_with_a_ticket_load_counts_as_ticket_credit():
+    story = "top_up order_credit import_list partition lose_wristband ask_at_till load buy@B lose"
+    outcome = search.run_history(search.parse_history(story))
+    assert not outcome.violations, f"\n{outcome}"

@@ -74,6 +74,7 @@ class Rules:
     completes_top_ups: bool = _since(8)
     attributes_lost_taps: bool = _since(8)
     pays_repeated_sales: bool = _since(8)
+    charges_cancelled_credits: bool = _since(8)
 
     @property
     def is_initial(self) -> bool:

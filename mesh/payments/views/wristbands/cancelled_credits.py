@@ -18,7 +18,7 @@ from mesh.payments.views.wristbands.witnesses import Wristbands
 def cancelled_on_chip_minor(cards: Wristbands, card: bytes, account: WristbandAccount) -> int:
     """Sum the credits that their registers aborted, and on which a later write or a reissue has built."""
     writes = cards.aborted_writes(card)
-    if not writes or not rules_of(account.rules).completes_top_ups:
+    if not writes or not rules_of(account.rules).charges_cancelled_credits:
         return 0
     repeated = {tap.written for tap in account.counted}  # The same till and amount make the same record again.
     consumed = {tap.consumed for tap in account.history}

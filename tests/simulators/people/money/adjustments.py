@@ -345,6 +345,9 @@ def _check_ticket(festival: Festival, guest: Guest, band: Wristband, real: list[
     cents, left = sum(one.amount for one in lost), guest.credit - sum(one.amount for one in known) - guest.recovered
     if left > 0:
         guest.recovered += min(left, cents)
+        # One kind of amount applies to the whole gap, so the books have a replacement beside it as ticket credit too.
+        as_tickets = (deal for one in signed.adjustments if one.top_ups_minor > 0 for deal in writes_of(one, real))
+        guest.recovered += sum(deal.amount for deal in as_tickets if lost and deal.flow is Flow.MOVE)
     elif lost and lost == real:
         plan = partial(plan_missing_taps, wristband=festival.number(band), verdict=Verdict.REJECT)
         festival.adjust(f"adjust missing-taps {band.name} reject", plan)
