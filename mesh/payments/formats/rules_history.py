@@ -75,6 +75,7 @@ class Rules:
     attributes_lost_taps: bool = _since(8)
     pays_repeated_sales: bool = _since(8)
     keeps_taps_beside_reissues: bool = _since(8)
+    charges_cancelled_credits: bool = _since(8)
 
     @property
     def is_initial(self) -> bool:
