@@ -107,6 +107,10 @@ def check_readers(festival: Festival, person: Person) -> None:
     least = owed + sum(min(0, one.amount) for one in uncounted)
     if Hold.PAYOUT_IN_DOUBT in payable.holds:  # A revoked manager's word stops the office, but no reader.
         most = max(most, on_chip)
+    if Hold.MISSING_TAPS in payable.holds:
+        # A missing credit may be a balance sync of held money, as far as the account has more than the chip.
+        credited = sum(max(0, one.amount) for one in missing if one in writes and one not in unread)
+        least -= min(credited, max(0, least - on_chip))
     card = festival.counters.cards[chip.wristband]
     awaiting_charge = replacement_holds(festival.office.views, card).from_purchases_minor
     for reader in (one for one in venue.readers if not one.zone):
