@@ -83,6 +83,13 @@ class Tolerance:
         uncovered = set(self.without_receipt(voids)).difference(self.for_organiser())
         return Excuse.UNKNOWN_OPERATION.up_to(total(void for void in uncovered if void.flow is Flow.GOODS))
 
+    def credits_taken_for_top_ups(self, credited: Iterable[Deal]) -> Margin:
+        """A lost till's credit leaves the same record as a top-up, so the reported credits may lack it."""
+        tills = {device.name for device in self._festival.missing if device.is_till}
+        lost = self.without_receipt(deal for deal in credited if deal.place in tills and deal.cents > 0)
+        uncovered = set(lost).difference(self.for_drawers())
+        return Excuse.UNKNOWN_OPERATION.within(Bounds(-total(uncovered), 0))
+
     def without_receipt(self, deals: Iterable[Deal]) -> list[Deal]:
         """Return the taps of which the books may not know what they were for."""
         return [deal for deal in deals if deal.wristband and not self._truth.is_trusted(deal, self._office)]
