@@ -58,9 +58,13 @@ def held_on_chip_minor(cards: WristbandsView, current: WristbandRecord, held_min
     if not held_minor:
         return 0  # The usual tap has no time for a search for gaps.
     balance = balance_at_reader(cards, current)
-    # A credit whose entry is missing may be a balance sync, which has put that money on the chip.
-    synced_minor = sum(gap.credit_minor for gap in balance.gaps if not gap.is_filled)
-    off_chip_minor = max(0, balance.available_minor - synced_minor - current.balance)
+    # A credit whose entry is missing may be a balance sync, which adds nothing to the account. So it must not pay for
+    # missing debits, as it does in the proven balance.
+    open_gaps = (gap for gap in balance.gaps if not (gap.is_filled or gap.is_disputed or gap.is_cancelled))
+    unposted_minor = sum(gap.credit_minor - gap.change_minor - max(0, -gap.posted_minor) for gap in open_gaps)
+    deducted_minor = balance.posted_minor - balance.proven_minor
+    netted_minor = max(0, unposted_minor - deducted_minor)
+    off_chip_minor = max(0, balance.available_minor - netted_minor - current.balance)
     return max(0, held_minor - off_chip_minor)
 
 

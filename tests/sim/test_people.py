@@ -142,6 +142,14 @@ EPISODES = {
     ),
     "finder_reads_the_guests_missing_sale": "top_up=50 partition@C buy@C lose_wristband thief.buy@B=5 ask_at_office",
     "finder_is_written_off": "top_up=50 partition@C lose_wristband ask_at_till thief.buy@C connect_all write_off_cases",
+    "written_off_payout_is_not_deducted_from_a_reimbursement": (
+        "top_up partition pay_out lose_wristband ask_at_till@C copy thief.pay_out connect_all write_off_cases"
+        " ask_at_office tills:3 bars:0 ceiling:15000"
+    ),
+    "stand_in_is_spendable_beside_a_hold": (
+        "Bob.top_up@B=100 partition Bob.hand_over Bob.ask_at_till Bob.accomplice.pay_out@B connect_all Bob.hand_over"
+        " Bob.ask_at_till partition@B Bob.top_up@B lose@B write_off Bob.make_up_for_top_up"
+    ),
     "own_late_purchase_is_charged": "top_up=50 partition@C buy@C lose_wristband ask_at_till",
     "charge_passes_through_a_wristband_with_a_case": (
         "top_up partition@B pay_out lose_wristband ask_at_till@B lose_wristband thief.buy ask_at_till@B"

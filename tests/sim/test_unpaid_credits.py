@@ -214,6 +214,36 @@ def test_lost_tills_void_has_two_histories():
     assert evidence[0] == evidence[1]
 
 
+def test_lost_tills_credit_has_two_histories():
+    """The till gives 1.00 without a receipt, or takes 1.00 for a top-up."""
+    evidence = []
+    for credit, excused in (("refund", {Excuse.UNKNOWN_OPERATION: 1_00}), ("top_up=1", {})):
+        story = f"top_up partition {credit} lose buy"
+        with after(story) as festival:
+            confirm_and_count(festival)
+            evidence.append(known_records(festival))
+            assert (posted_for_gaps(festival), payable(festival)) == ((0, 1), 1)
+        for manager in (" hurried", ""):
+            assert close(story + manager).excused == excused
+    assert evidence[0] == evidence[1]
+
+
+def test_missing_credit_beside_a_hold_has_two_histories():
+    """Of 105.00, 50.00 is held. A cut-off till writes the one gift that it knows of, or takes 5.00 for a top-up."""
+    held = "top_up=80 partition@B hand_over ask_at_till accomplice.pay_out@B"
+    evidence = []
+    for credit, spendable in (("ask_at_till", 55_00), ("top_up=5", 60_00)):
+        story = f"{held} give_to_guest=5 partition give_to_guest=20 {credit} connect@B check_balance@B"
+        with after(story) as festival:
+            chip, till = festival.people[0, ""].chips[-1], festival.venue.readers[1]
+            evidence.append(decode_record(chip.state.data[:RECORD_BYTES]))
+            assert till.preview(chip).balance_minor == 55_00
+            play(festival, "connect_all")
+            assert till.preview(chip).balance_minor == spendable
+        assert close(story).excused == {Excuse.STALE_READER: 5_00}
+    assert evidence[0] == evidence[1]
+
+
 def test_traders_lost_payout_beside_a_credit_has_two_histories():
     """The till takes 10.00 and pays it out, or it replaces a wristband and sells for 10.00. Its drawer is empty."""
     paid_out, sold = "partition top_up pay_out", "top_up partition lose_wristband ask_at_till buy"

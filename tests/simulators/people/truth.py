@@ -71,6 +71,8 @@ class Wristband:
     """True once a till or manager has been asked to reimburse purchases made with it."""
     is_written_off: bool = False
     """True once a manager has chosen to refuse that."""
+    waived: int = 0
+    """The guest's own overdraft that a manager has written off, instead of charging it to the replacement."""
 
     @property
     def is_replaced(self) -> bool:

@@ -21,7 +21,7 @@ from mesh.payments.views.wristbands.resolution import draft_decision
 from tests.simulators.people.money import blocks
 from tests.simulators.people.money.festival import Festival, action
 from tests.simulators.people.money.steps import Step, pick
-from tests.simulators.people.truth import Guest, Wristband, euros
+from tests.simulators.people.truth import Flow, Guest, Wristband, euros, total
 
 
 @action
@@ -40,6 +40,21 @@ def write_off_cases(festival: Festival, step: Step) -> None:
         if (replaced := assess_replaced(festival.office.views.cards, case.card)) and not replaced.suggested_minor:
             for name in case.open_ids():
                 case.resolve(name, CaseAction.WRITE_OFF)
+                if not case.open_ids():
+                    band.waived = _own_overdraft(festival, guest, band)
+
+
+def _own_overdraft(festival: Festival, guest: Guest, band: Wristband) -> int:
+    """Return what the office knows the guest to have had twice: from this wristband, and on its replacement."""
+    move = next((deal for deal in guest.of(Flow.MOVE) if deal.wristband is band.replaced_by), None)
+    if move is None:
+        return 0
+    own = (deal for deal in guest.deals if deal.wristband is band and deal.by_owner and not deal.is_cancelled)
+    known = [deal for deal in own if festival.truth.is_trusted(deal, festival.venue.office.name)]
+    spent_unseen = -total(deal for deal in known if deal.moment not in move.knew)
+    # The ledger may have deducted spending that the till lacked.
+    moved_in_excess = move.amount - sum(deal.amount for deal in known)
+    return max(0, min(spent_unseen, moved_in_excess))
 
 
 def decide_open_cases(festival: Festival) -> None:

@@ -226,7 +226,8 @@ def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[C
         lacking.guests[guest] = _check_guest(festival, tolerance, guest, books, expired + left, lost)
         charged = (one.venue_cost_minor for one in adjusted if one.reason is Reason.DUPLICATE_CREDIT)
         _check_loss(festival, tolerance, guest)
-        _check_paid_once(festival, tolerance, guest, forgiven=guest.borne_for_tills + sum(charged))
+        waived = sum(band.waived for band in guest.wristbands)
+        _check_paid_once(festival, tolerance, guest, forgiven=guest.borne_for_tills + sum(charged) + waived)
         all_expired, all_lost = all_expired + expired, all_lost + lost
     stated = summary.expired_minor, summary.lost_minor, summary.unloaded_credit_minor
     items = all_expired, all_lost, books.never_loaded_minor

@@ -34,9 +34,8 @@ def check_sales(festival: Festival, tolerance: Tolerance, journal: EventJournal)
     expect("the sales", takings.turnover_minor, sold, doubt + tolerance.voids_taken_for_top_ups())
     # A lost till's credit counts as a top-up, whoever its trader is.
     as_top_ups = {deal: excuse for deal, excuse in tolerance.for_drawers().items() if deal in credited}
-    expect(
-        "the credits", takings.credits_minor, total(credited), Margin.of_sizes(as_top_ups | tolerance.for_organiser())
-    )
+    misplaced = Margin.of_sizes(as_top_ups | tolerance.for_organiser()) + tolerance.credits_taken_for_top_ups(credited)
+    expect("the credits", takings.credits_minor, total(credited), misplaced)
 
     # Whatever is in doubt, every report must make the same of it.
     report, summary = night_report(festival.office, now_ms=0), closing_summary(ledger)

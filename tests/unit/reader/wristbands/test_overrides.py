@@ -293,6 +293,26 @@ def test_a_purchase_that_has_not_arrived_does_not_double_a_hold(site, till):
     assert bar.presented(chip).free_minor == 14_500
 
 
+@pytest.mark.parametrize("spent_minor", [0, 400, 2500])
+def test_a_top_up_that_has_not_arrived_does_not_raise_a_hold(site, till, spent_minor):
+    """Until its entry arrives, the top-up may be a balance sync, so it frees nothing either."""
+    bar, other = site.reader("Bar"), site.reader("Other")
+    chip = replace_twice_with_a_hold(site, till)
+    assert till.perform(chip, Operation.TOP_UP, 1000)
+    if spent_minor:
+        assert other.pay(chip, spent_minor)
+    assert bar.presented(chip).free_minor == 15_000 - spent_minor
+    site.sync()
+    assert bar.presented(chip).free_minor == 16_000 - spent_minor
+
+
+def test_a_balance_sync_that_has_not_arrived_frees_no_hold(site, till):
+    bar = site.reader("Bar")
+    chip = replace_twice_with_a_hold(site, till)
+    sync_balance(till, chip)
+    assert bar.presented(chip).free_minor == 15_000
+
+
 async def test_an_offline_replacement_is_not_replaced_offline_until_the_ledger_has_it(site, till, tmp_path):
     site.publish(Kind.DEVICE, site.service.certificate.der)
     old, new = site.top_up(till, 2000), site.world.chip(0)
