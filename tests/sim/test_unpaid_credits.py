@@ -18,6 +18,7 @@ pytestmark = pytest.mark.full
 
 OWN_TILLS = "place_register#3 place_register@B#3"
 TORN = "top_up=100 top_up=20!ac partition@C buy@C=7 buy@C=4 buy@C=2 buy@C=4 lose@C"
+FORGOTTEN = "top_up pay_out copy top_up=30#28!ac thief.buy"
 FORKED = "top_up=50 copy partition@C buy thief.buy@C=5 partition@B"
 MIXED_AT_B = "buy@B top_up@B=20 buy@B=2 buy@B=2 lose@B"
 GIFT, KEPT = "top_up give_to_guest=20 partition@B", "top_up top_up=20#4!bc"
@@ -119,6 +120,39 @@ def test_no_guest_or_trader_lacks_anything(story, manager):
 )
 def test_torn_tap_counts_exactly(story, manager):
     assert close(story + manager).excused.keys() <= {Excuse.STALE_READER, Excuse.UNREIMBURSED_THEFT}
+
+
+@pytest.mark.parametrize("manager", [" hurried", ""], ids=["hurried", "informed"])
+@pytest.mark.parametrize(
+    "story",
+    [
+        f"{FORGOTTEN} top_up=50!ac",
+        f"{FORGOTTEN} top_up=30!ac",
+        f"{FORGOTTEN} top_up=30#28!ac",
+        f"{FORGOTTEN} next_night top_up=30!ac",
+        f"{FORGOTTEN} buy forget_to_open post_missing_taps open_late top_up=50!ac",
+        f"{FORGOTTEN} buy forget_to_open post_missing_taps open_late partition top_up=50 lose buy@B",
+        "top_up pay_out top_up=30#28!ac top_up=50!ac",
+    ],
+    ids=["torn", "equal", "equal and kept", "equal in the next night", "after the posting", "lost", "without a copy"],
+)
+def test_forgotten_write_does_not_displace_the_next_top_up(story, manager):
+    assert close(story + manager).excused.keys() <= {Excuse.STALE_READER}
+
+
+@pytest.mark.parametrize("earlier", ["", "top_up@B=50 "], ids=["empty drawer", "synced top-up"])
+def test_count_covers_a_night_that_the_lost_till_may_have_reopened(earlier):
+    assert not close(f"{earlier}forget_to_open partition@B top_up@B next_night Bob.lose@B buy hurried").excused
+
+
+@pytest.mark.parametrize(
+    ("night_change", "count_from"), [("next_night partition@B", 2), ("forget_to_open partition@B next_night", 1)]
+)
+def test_count_begins_in_the_last_night_that_the_till_is_known_to_have_been_in(night_change, count_from):
+    with after(f"top_up@B=50 {night_change} top_up@B lose@B buy") as festival:
+        confirm_and_count(festival)
+        (till,) = find_lost_tills(festival.office, TraderBook.read(festival.office)).values()
+        assert (till.night, till.count_from, till.credits.taken_minor) == (2, count_from, 10_00)
 
 
 @pytest.mark.parametrize("manager", [" hurried", ""], ids=["hurried", "informed"])

@@ -188,8 +188,9 @@ def taken(
 ) -> None:
     """Record what a trader's lost till took for top-ups that it never synced.
 
-    Give --cash, --float and --card, from the first night for which its statement withholds credits. This subtracts
-    what the statement already has, and charges the rest in place of those credits. Repeat the command to correct it.
+    Give --cash, --float and --card, from the night that the office's Lost till panel names. The result repeats that
+    night. This subtracts what the statement already has, and charges the rest in place of the withheld credits. Repeat
+    the command to correct it.
 
     If the money cannot be counted, give the AMOUNT that you have agreed for one night's credits instead.
 

@@ -204,7 +204,7 @@ async def record_count(
     money = currency.format
     lines = [
         f"Cash: {money(cash_minor)}, less the float of {money(float_minor)}. Card payments: {money(card_minor)}.",
-        f"So from night {nights[0].night} on, the till received {money(received_minor)}.",
+        f"So from night {nights[0].count_from} on, the till received {money(received_minor)}.",
         f"Its other top-ups, cash and card sales, and payouts come to {money(on_statement_minor)}.",
     ]
     difference_minor = received_minor - on_statement_minor - sum(taken_minor)
@@ -215,7 +215,7 @@ async def record_count(
     elif difference_minor < 0:
         lines.append(Caution(f"Warning: the till is {money(-difference_minor)} short of that. Check the amounts."))
     count = office.sales.views.unattributed.draft(
-        TillNight(nights[0].device.serial, nights[0].night), received_minor, unix_ms()
+        TillNight(nights[0].device.serial, nights[0].count_from), received_minor, unix_ms()
     )
     return await _sign_takings(office, dict(zip(nights, taken_minor, strict=True)), lines, review, count)
 

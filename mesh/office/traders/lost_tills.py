@@ -39,6 +39,8 @@ class LostTill(NamedTuple):
     bar: str
     trader: str
     credits: LostCredits
+    count_from: int
+    """The night with which a count must begin, so that it has the money for these credits."""
 
 
 class DividedCount(NamedTuple):
@@ -86,7 +88,9 @@ def find_lost_tills(holdings: Holdings, book: TraderBook) -> dict[TillNight, Los
                 corrected_minor[till.serial] -= attributed_minor
                 taken_minor -= attributed_minor
             lost = LostCredits(credits_minor[till], taken_minor, rejected_minor[till])
-            found[till] = LostTill(devices[till.serial], till.night, bars[till], trader, lost)
+            device = devices[till.serial]
+            count_from = _first_night_to_count(views, book, device, till.night, trader)
+            found[till] = LostTill(device, till.night, bars[till], trader, lost, count_from)
     return found
 
 
@@ -101,8 +105,30 @@ def countable_tills(holdings: Holdings, book: TraderBook) -> list[LostTill]:
             night = min(open_night(views, device), nights[-1].number)
             bar = bars_in_night(views, device, night)[-1]
             if trader := book.holder(device.serial, night, current_night(nights).number, bar):
-                tills.append(LostTill(device, night, bar, trader, LostCredits(0, 0)))
+                count_from = _first_night_to_count(views, book, device, night, trader)
+                tills.append(LostTill(device, night, bar, trader, LostCredits(0, 0), count_from))
     return tills
+
+
+def _first_night_to_count(
+    views: DeviceViews, book: TraderBook, till: DeviceCertificate, night: int, trader: str
+) -> int:
+    """Go back from `night` to the last one that the till is known to have been in, as far as it was this trader's.
+
+    A record has no time, so a credit's night is a guess. A till that closed night 1 may have reopened it unseen. Its
+    credits are then posted in night 2, and their money is in the drawer of night 1.
+    """
+    nights = find_nights(views)
+    last_night = current_night(nights).number
+    for earlier in reversed(nights[: night - 1]):
+        part = earlier.part_of(till.serial)
+        if part is None or part.current_night > earlier.number:
+            break
+        bar = bars_in_night(views, till, earlier.number)[-1]
+        if book.holder(till.serial, earlier.number, last_night, bar) != trader:
+            break
+        night = earlier.number
+    return night
 
 
 def group_by_drawer(tills: Iterable[LostTill]) -> list[list[LostTill]]:
@@ -114,7 +140,7 @@ def group_by_drawer(tills: Iterable[LostTill]) -> list[list[LostTill]]:
 
 
 def divide_count(nights: Sequence[LostTill], bars: Iterable[BarNight], received_minor: int) -> DividedCount:
-    """Find what a till took for its lost credits, from all the money that it received since the first of `nights`.
+    """Find what a till took for its lost credits, from all the money that it received since its count begins.
 
     `bars` are those of its trader. Say that the drawer has 280.00, of which 100.00 is the float, and that guests paid
     50.00 by card. The till received 230.00. Its statement has synced top-ups of 190.00 and cash sales of 10.00, so
@@ -124,7 +150,7 @@ def divide_count(nights: Sequence[LostTill], bars: Iterable[BarNight], received_
     is it negative: the trader answers for the top-ups that did sync.
     """
     first = nights[0]
-    counted = (bar for bar in bars if int(bar.serial) == first.device.serial and bar.night >= first.night)
+    counted = (bar for bar in bars if int(bar.serial) == first.device.serial and bar.night >= first.count_from)
     on_statement_minor = received_on_statement_minor(bar.figures for bar in counted)
     on_statement_minor -= sum(till.credits.reconstructed_minor for till in nights)  # The figures count them as cash.
     remaining_minor = max(0, received_minor - on_statement_minor)

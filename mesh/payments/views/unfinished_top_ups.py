@@ -21,6 +21,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.stand_ins import is_stand_in
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.tickets.view import TicketsView
+from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import is_offset, posts_top_up_of
 from mesh.payments.views.wristbands.late_purchases import ancestry
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
@@ -132,8 +133,8 @@ def is_unposted(tickets: TicketsView, top_up: UnfinishedTopUp) -> bool:
     """Return False if its till has ended the tap since, or a manager has posted it as a part of a gap."""
     if _is_finished(tickets, top_up.tap):
         return False
-    adjustments = tickets.cards.account(top_up.tap.card).adjustments
-    return not any(_is_posted_with_gap(top_up, signed.body) for signed in adjustments)
+    account = tickets.cards.account(top_up.tap.card)
+    return not any(_is_posted_with_gap(account, top_up, signed.body) for signed in account.adjustments)
 
 
 def is_posted_after_reissue(views: DeviceViews, top_up: UnfinishedTopUp) -> bool:
@@ -215,9 +216,9 @@ def _is_finished(tickets: TicketsView, tap: UnfinishedTap) -> bool:
     return is_committed or tickets.is_load_over(tap.card, tap.tap_id)
 
 
-def _is_posted_with_gap(top_up: UnfinishedTopUp, body: ManagerAdjustment) -> bool:
+def _is_posted_with_gap(account: WristbandAccount, top_up: UnfinishedTopUp, body: ManagerAdjustment) -> bool:
     """Return True if an adjustment fills a gap whose records show such a credit at that register."""
     if not top_up.is_refund:
-        return posts_top_up_of(body, top_up.serial)
-    fills_gap = body.gap not in {None, UNFINISHED_TOP_UP}
+        return posts_top_up_of(account, body, top_up.serial, top_up.tap.tap_id)
+    fills_gap = body.gap not in {None, UNFINISHED_TOP_UP} and body.subject not in dict(account.torn_writes)
     return fills_gap and body.serial == top_up.serial and body.wristband_minor > 0

@@ -120,7 +120,15 @@ def in_effect(
         has_left_suspense = one.reason == UNTRUSTED_TAP and (one.wristband, one.subject) not in suspense
         if not (has_arrived or is_aborted or has_left_suspense):
             standing.append(one)
-    tills = {one.serial for one in standing if one.gap and not is_unfinished(one) and one.top_ups > 0}
+    top_ups = sorted((one for one in standing if one.gap and one.top_ups > 0), key=lambda one: one.subject)
+    tills = set()
+    for gap in (one for one in top_ups if not is_unfinished(one)):
+        torn = (one for one in top_ups if is_unfinished(one) and one in standing)
+        same = [one for one in torn if (one.serial, one.night, one.top_ups) == (gap.serial, gap.night, gap.top_ups)]
+        if rules >= 8 and same and gap.gap[0] == gap.gap[1]:
+            standing.remove(same[0])  # One write is one payment.
+        else:
+            tills.add(gap.serial)
     standing = [
         one
         for one in standing

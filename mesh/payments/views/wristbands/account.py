@@ -186,6 +186,8 @@ class WristbandAccount:
     """The adjustments in effect (:mod:`.views.wristbands.adjustments`), already included in the balance."""
     carried: tuple[CarryOver, ...] = ()
     """The amounts carried over from and to other wristbands, already included in the balance."""
+    torn_writes: tuple[tuple[bytes, bytes], ...] = ()
+    """The subjects of the posted gaps that are one unfinished top-up's write, each with that top-up's tap id."""
 
     @property
     def history(self) -> tuple[Transaction, ...]:

@@ -5,12 +5,14 @@
 * One that fills a gap lapses when any tap within that gap arrives, trusted or not, or when its only write turns out to
   be aborted. What remains of the gap is open again. It also yields to one whose longer gap contains its own.
 * One for an unfinished top-up lapses when the till commits or aborts that tap, and yields to a gap with its top-ups.
+  One write is one payment, so a gap that is the write of one such top-up leaves the others alone.
 * One that settles an untrusted tap lapses when that tap leaves suspense.
 * The venue bears the debit of either if a till or a manager decides that the taps were not the guest's.
 * A refund counts as far as its purchase allows (:mod:`.views.wristbands.refunds`).
 """
 
 import hashlib
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
@@ -63,7 +65,9 @@ def apply_adjustments(
         return any(body.covers(txn.written, read(txn).seq + 1) for txn in writes)
 
     current = [signed for signed in latest_adjustments(adjustments) if not has_lapsed(signed.body)]
-    effective = tuple(inner for inner in current if not any(_contains(outer.body, inner.body) for outer in current))
+    if rules_of(account.rules).pairs_torn_writes:
+        account = replace(account, torn_writes=_pair_torn_writes(signed.body for signed in current))
+    effective = tuple(one for one in current if not any(_contains(account, outer.body, one.body) for outer in current))
     effective = limit_refunds(account, _without_lapsed_deposits(effective))
     balance_minor = account.balance_minor + _net_minor(effective)
     return replace(account, balance_minor=balance_minor, adjustments=effective)
@@ -81,18 +85,37 @@ def _without_lapsed_deposits(effective: Collection[SignedAdjustment]) -> list[Si
     return [signed for signed in effective if signed.body not in unfinished or signed.body.shared_subject in named]
 
 
-def _contains(outer: ManagerAdjustment, inner: ManagerAdjustment) -> bool:
+def _pair_torn_writes(bodies: Iterable[ManagerAdjustment]) -> tuple[tuple[bytes, bytes], ...]:
+    """Pair gaps of one write with unfinished top-ups of the same till, night and amount, one to one."""
+    top_ups = sorted((body for body in bodies if body.top_ups_minor > 0), key=lambda body: body.subject)
+    unpaired = defaultdict[tuple[int | None, int, int], list[bytes]](list)
+    for body in top_ups:
+        if body.gap == UNFINISHED_TOP_UP:
+            unpaired[body.serial, body.night, body.top_ups_minor].append(body.subject)
+    pairs = []
+    for body in top_ups:
+        is_one_write = (
+            body.gap is not None and body.gap != UNFINISHED_TOP_UP and body.gap.first_seq == body.gap.last_seq
+        )
+        if is_one_write and (tap_ids := unpaired[body.serial, body.night, body.top_ups_minor]):
+            pairs.append((body.subject, tap_ids.pop(0)))
+    return tuple(pairs)
+
+
+def _contains(account: WristbandAccount, outer: ManagerAdjustment, inner: ManagerAdjustment) -> bool:
     """Return True if `outer` already posts the taps of `inner`, which must then not count as well."""
     if inner.gap is None:
         return False
     if inner.gap == UNFINISHED_TOP_UP:
         is_deposit = inner.serial is None and inner.sales_minor != 0
-        return not is_deposit and posts_top_up_of(outer, inner.serial)
+        return not is_deposit and posts_top_up_of(account, outer, inner.serial, inner.subject)
     return outer.subject != inner.subject and outer.covers(inner.subject, inner.gap.last_seq)
 
 
-def posts_top_up_of(body: ManagerAdjustment, serial: int | None) -> bool:
-    """Return True if this fills a gap whose records show a top-up at that till."""
+def posts_top_up_of(account: WristbandAccount, body: ManagerAdjustment, serial: int | None, tap_id: bytes) -> bool:
+    """Return True if this fills a gap whose records show a top-up at that till, which may be that tap's."""
+    if dict(account.torn_writes).get(body.subject, tap_id) != tap_id:
+        return False
     return body.gap not in {None, UNFINISHED_TOP_UP} and body.serial == serial and body.top_ups_minor > 0
 
 

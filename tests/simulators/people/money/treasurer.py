@@ -85,19 +85,19 @@ def _enter_lost_tills(festival: Festival) -> None:
 
 
 def _count(festival: Festival, nights: Sequence[LostTill], bars: Sequence[BarNight]) -> list[int]:
-    """Count the till's money from the first night on, and return what the office makes of it for each night's credits.
+    """Count the till's money from the night that the form names, and return the office's amount for each night.
 
     A shortage looks like credits for which the till took nothing. The form says that the organiser bears those.
     """
     till, enrolled = nights[0], festival.venue.enrolled
-    deals = (deal for deal in festival.truth.deals_of(till.trader) if deal.night >= till.night)
+    deals = (deal for deal in festival.truth.deals_of(till.trader) if deal.night >= till.count_from)
     at_till = [deal for deal in deals if deal.place in enrolled and enrolled[deal.place].certificate == till.device]
     received = sum(deal.taken_in_cash + deal.taken_by_card for deal in at_till)
     shortage = sum(deal.shortage for deal in at_till)
     amounts = divide_count(nights, bars, received).taken_minor
     office = festival.venue.office
     if count := office.views.unattributed.draft(
-        TillNight(till.device.serial, till.night), received, office.process.wall_ms()
+        TillNight(till.device.serial, till.count_from), received, office.process.wall_ms()
     ):
         office.publish(Kind.UNATTRIBUTED, count.encode())
     borne = sum(divide_count(nights, bars, received + shortage).taken_minor) - sum(amounts)
