@@ -219,6 +219,6 @@ def _is_finished(tickets: TicketsView, tap: UnfinishedTap) -> bool:
 def _is_posted_with_gap(account: WristbandAccount, top_up: UnfinishedTopUp, body: ManagerAdjustment) -> bool:
     """Return True if an adjustment fills a gap whose records show such a credit at that register."""
     if not top_up.is_refund:
-        return posts_top_up_of(account, body, top_up.serial, top_up.tap.tap_id)
+        return posts_top_up_of(account, body, top_up.serial, top_up.tap.tap_id, top_up.tap.amount_minor)
     fills_gap = body.gap not in {None, UNFINISHED_TOP_UP} and body.subject not in dict(account.torn_writes)
     return fills_gap and body.serial == top_up.serial and body.wristband_minor > 0

@@ -125,10 +125,17 @@ def in_effect(
     for gap in (one for one in top_ups if not is_unfinished(one)):
         torn = (one for one in top_ups if is_unfinished(one) and one in standing)
         same = [one for one in torn if (one.serial, one.night, one.top_ups) == (gap.serial, gap.night, gap.top_ups)]
-        if rules >= 8 and same and gap.gap[0] == gap.gap[1]:
-            standing.remove(same[0])  # One write is one payment.
-        else:
+        at_till = [one for one in top_ups if is_unfinished(one) and one.serial == gap.serial]
+        if rules < 8 or gap.gap[0] != gap.gap[1]:
             tills.add(gap.serial)
+        elif same:
+            standing.remove(same[0])  # One write is one payment.
+        elif gap.top_ups == sum(one.top_ups for one in at_till):
+            standing = [one for one in standing if one not in at_till]
+        else:
+            equal = (one for one in standing if is_unfinished(one) and one.serial == gap.serial)
+            displaced = [one for one in equal if one.balance == gap.top_ups and not (one.serial is None and one.sales)]
+            standing = [one for one in standing if one not in displaced]
     standing = [
         one
         for one in standing

@@ -187,7 +187,7 @@ class WristbandAccount:
     carried: tuple[CarryOver, ...] = ()
     """The amounts carried over from and to other wristbands, already included in the balance."""
     torn_writes: tuple[tuple[bytes, bytes], ...] = ()
-    """The subjects of the posted gaps that are one unfinished top-up's write, each with that top-up's tap id."""
+    """The subjects of the posted gaps of one write, each with the tap id of an unfinished top-up that it posts."""
 
     @property
     def history(self) -> tuple[Transaction, ...]:

@@ -93,13 +93,17 @@ def _pair_torn_writes(bodies: Iterable[ManagerAdjustment]) -> tuple[tuple[bytes,
         if body.gap == UNFINISHED_TOP_UP:
             unpaired[body.serial, body.night, body.top_ups_minor].append(body.subject)
     pairs = []
-    for body in top_ups:
-        is_one_write = (
-            body.gap is not None and body.gap != UNFINISHED_TOP_UP and body.gap.first_seq == body.gap.last_seq
-        )
-        if is_one_write and (tap_ids := unpaired[body.serial, body.night, body.top_ups_minor]):
-            pairs.append((body.subject, tap_ids.pop(0)))
+    for gap in filter(_is_one_write, top_ups):
+        at_till = [body for body in top_ups if body.gap == UNFINISHED_TOP_UP and body.serial == gap.serial]
+        if tap_ids := unpaired[gap.serial, gap.night, gap.top_ups_minor]:
+            pairs.append((gap.subject, tap_ids.pop(0)))
+        elif gap.top_ups_minor == sum(body.top_ups_minor for body in at_till):  # A balance sync of all of them.
+            pairs += ((gap.subject, body.subject) for body in at_till)
     return tuple(pairs)
+
+
+def _is_one_write(body: ManagerAdjustment) -> bool:
+    return body.gap is not None and body.gap != UNFINISHED_TOP_UP and body.gap.first_seq == body.gap.last_seq
 
 
 def _contains(account: WristbandAccount, outer: ManagerAdjustment, inner: ManagerAdjustment) -> bool:
@@ -108,15 +112,20 @@ def _contains(account: WristbandAccount, outer: ManagerAdjustment, inner: Manage
         return False
     if inner.gap == UNFINISHED_TOP_UP:
         is_deposit = inner.serial is None and inner.sales_minor != 0
-        return not is_deposit and posts_top_up_of(account, outer, inner.serial, inner.subject)
+        return not is_deposit and posts_top_up_of(account, outer, inner.serial, inner.subject, inner.wristband_minor)
     return outer.subject != inner.subject and outer.covers(inner.subject, inner.gap.last_seq)
 
 
-def posts_top_up_of(account: WristbandAccount, body: ManagerAdjustment, serial: int | None, tap_id: bytes) -> bool:
+def posts_top_up_of(
+    account: WristbandAccount, body: ManagerAdjustment, serial: int | None, tap_id: bytes, amount_minor: int
+) -> bool:
     """Return True if this fills a gap whose records show a top-up at that till, which may be that tap's."""
-    if dict(account.torn_writes).get(body.subject, tap_id) != tap_id:
+    if body.gap in {None, UNFINISHED_TOP_UP} or body.serial != serial or body.top_ups_minor <= 0:
         return False
-    return body.gap not in {None, UNFINISHED_TOP_UP} and body.serial == serial and body.top_ups_minor > 0
+    if not (rules_of(account.rules).pairs_torn_writes and _is_one_write(body)):
+        return True
+    paired = [torn for subject, torn in account.torn_writes if subject == body.subject]
+    return tap_id in paired if paired else body.top_ups_minor == amount_minor
 
 
 def credited_top_ups(account: WristbandAccount) -> dict[bytes, int]:

@@ -36,9 +36,20 @@ def audited(body):
         (8, top_up("b", 30, night=2), top_up("g", 30, ONE_WRITE, night=2), "ag"),
         (8, top_up("b", 50), top_up("g", 80, ONE_WRITE), "g"),
         (8, top_up("b", 50), top_up("g", 30, TWO_WRITES), "g"),
+        (8, top_up("b", 50), top_up("g", 40, ONE_WRITE), "abg"),
+        (8, top_up("b", 50), top_up("g", 30, ONE_WRITE, night=2), "bg"),
         (7, top_up("b", 50), top_up("g", 30, ONE_WRITE), "g"),
     ],
-    ids=["other amount", "same amount", "other night", "sync of both", "several writes", "earlier rules"],
+    ids=[
+        "other amount",
+        "same amount",
+        "other night",
+        "sync of both",
+        "several writes",
+        "another payment",
+        "guessed night",
+        "earlier rules",
+    ],
 )
 def test_one_write_is_one_payment(rules, second, gap, expected):
     bodies = gap, second, top_up("a", 30)
