@@ -2,7 +2,8 @@
 
 ::
 
-    upload   = [[log_id(16), count, blob], ...]                       POST /v1/runs
+    upload   = [batch, ...]                                           POST /v1/runs
+    batch    = [log_id(16), count, blob] or [log_id(16), compressed]
     response = [epoch, [result, ...], [acknowledgement, ...]]         one result per batch, in order
     result   = [code, stored, known, set_aside, need_from, sentence]
     heads    = [epoch, [[log_id, [[seq, id], ...]], ...]]             GET /v1/heads
@@ -15,12 +16,14 @@ random id that changes when the ledger is restored. Every decoder raises a `Peer
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final
 
 from mesh import limits
-from mesh.core.codec import Value, decode_array, encode
+from mesh.core.batch_compression import compress_batch, decompress_batch
+from mesh.core.chain import Genesis, encode_batch
+from mesh.core.codec import TooLarge, Value, decode_array, encode
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
 from mesh.errors import PeerError
 from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
@@ -29,6 +32,8 @@ EPOCHS_PER_REQUEST_MAX: Final = limits.STORE_EPOCHS_MAX - 1
 """The succession must have room for the service's current epoch too."""
 EVIDENCE_PER_REQUEST_MAX: Final = 4
 """Signed statements of each kind in a succession request."""
+COMPRESSED_ENTRIES_MIN: Final = 4
+"""A shorter batch, such as a single sale, would save too little to pay for the ledger's work."""
 
 
 class BadSettlementMessage(PeerError):
@@ -53,6 +58,14 @@ class OfferedBatch:
     log_id: bytes
     count: int
     blob: bytes
+    compressed: bytes | None = field(default=None, compare=False, repr=False)
+    """The same entries in the form that is sent instead, if there is one."""
+
+
+def offer_batch(log_id: bytes, genesis: Genesis, entries: Sequence[bytes]) -> OfferedBatch:
+    """Prepare stored entries for sending, and compress them if they are enough."""
+    compressed = compress_batch(genesis, entries) if len(entries) >= COMPRESSED_ENTRIES_MIN else None
+    return OfferedBatch(log_id, len(entries), encode_batch(entries), compressed)
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,7 +164,11 @@ def decode_batch_request(body: bytes) -> tuple[bytes, ...]:
 
 
 def encode_upload(runs: Sequence[OfferedBatch]) -> bytes:
-    return encode([[batch.log_id, batch.count, batch.blob] for batch in runs])
+    return encode([_batch_as_value(batch) for batch in runs])
+
+
+def _batch_as_value(batch: OfferedBatch) -> Value:
+    return [batch.log_id, batch.count, batch.blob] if batch.compressed is None else [batch.log_id, batch.compressed]
 
 
 def decode_upload(body: bytes) -> list[OfferedBatch]:
@@ -161,15 +178,24 @@ def decode_upload(body: bytes) -> list[OfferedBatch]:
         raise BadSettlementMessage(
             f"an upload must have 1 to {limits.UPSTREAM_RUNS_PER_BATCH_MAX} batches, not {len(items)}"
         )
-    return [_parse_batch(item) for item in items]
+    batches, size_bytes = [], 0
+    for batch in map(_parse_batch, items):
+        size_bytes += len(batch.blob)
+        if size_bytes > limits.UPSTREAM_BATCH_BYTES_MAX:
+            raise TooLarge(f"an upload expands to more than {limits.UPSTREAM_BATCH_BYTES_MAX} bytes")
+        batches.append(batch)
+    return batches
 
 
 def _parse_batch(item: object) -> OfferedBatch:
     match item:
         case [bytes(log_id), int(count), bytes(blob)] if len(log_id) == LOG_ID_BYTES and count is not True:
             return OfferedBatch(log_id, count, blob)
+        case [bytes(log_id), bytes(compressed)] if len(log_id) == LOG_ID_BYTES:
+            entries = decompress_batch(log_id, compressed)
+            return OfferedBatch(log_id, len(entries), encode_batch(entries), compressed)
         case _:
-            raise BadSettlementMessage("a batch must be [log_id(16), count, blob]")
+            raise BadSettlementMessage("a batch must be [log_id(16), count, blob] or [log_id(16), compressed]")
 
 
 def encode_upload_response(answer: UploadResponse) -> bytes:

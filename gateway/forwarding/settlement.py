@@ -16,8 +16,9 @@ from gateway.forwarding.epochs import EpochTracker
 from gateway.forwarding.fiscal_marks import FiscalAckRelay
 from gateway.forwarding.replicator import Replicator
 from gateway.forwarding.sender import SenderNotice, ServiceConnected
-from gateway.settlement_api import OfferedBatch
+from gateway.settlement_api import OfferedBatch, offer_batch
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient
+from mesh.core.chain import split_batch
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.device.chunks import read_chunk
@@ -29,7 +30,7 @@ from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.acknowledgement import decode_acknowledgement
 from mesh.payments.running.device import Device
-from mesh.ports import BatchSource, Chunk
+from mesh.ports import BatchSource
 from mesh.replication.events import BatchImported
 from mesh.replication.frontier import LogState
 from mesh.shell.storage.store_file import StoreDamaged
@@ -78,16 +79,20 @@ class DeviceLogs:
         wanted, path = (log.path(log.branches[target.branch], first_seq, end) for end in (last_seq, target.head.seq))
         log_key = log.genesis.certificate.log_key
 
-        def read_from(store: BatchSource) -> Chunk | None:
+        def read_from(store: BatchSource) -> OfferedBatch | None:
             chunk = read_chunk(store, target.log_id, wanted, log_key) or read_chunk(store, target.log_id, path, log_key)
             # Send the entries even if no signature verifies: the service then reports this log and accepts the rest.
-            return chunk or store.read_batch(target.log_id, path[0])
+            chunk = chunk or store.read_batch(target.log_id, path[0])
+            if chunk is None or chunk.next_seq - chunk.count != first_seq:
+                return None
+            # Compressing a whole upload at once, in the event loop, would delay taps.
+            return offer_batch(target.log_id, log.genesis, split_batch(chunk.count, chunk.blob))
 
         # A selling device does not force an early flush, so that its disk writes stay batched.
-        chunk = await self._device.read_store(target.log_id, read_from, hurry=not self._sells)
-        if chunk is None or chunk.next_seq - chunk.count != first_seq:
+        batch = await self._device.read_store(target.log_id, read_from, hurry=not self._sells)
+        if batch is None:
             raise StoreDamaged(f"this device's copy is damaged at or after entry {first_seq}; run 'tapmesh doctor'")
-        return OfferedBatch(target.log_id, chunk.count, chunk.blob)
+        return batch
 
     async def store(self, imported: BatchImported) -> None:
         """Hand a downloaded batch to the node, without delaying a tap or outrunning the disk."""

@@ -3,10 +3,12 @@
 Nothing is indexed in advance. Each lookup reads only the range in question, and its result is cached.
 """
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from mesh.core.batch_compression import compress_batch
 from mesh.core.chain import split_batch
 from mesh.core.entry import decode_entry, entry_id
 from mesh.core.kinds import Lane
@@ -24,6 +26,11 @@ ENTRY_HEAD_BYTES: Final = 8
 """Upper bound on the CBOR overhead per entry in a batch."""
 _PARCEL_HEAD_BYTES: Final = 96
 """Upper bound on a parcel's key id, nonce, authentication tag and CBOR headers."""
+COMPRESSION_RATIO_MAX: Final = 4
+"""A chunk counts as at least this fraction of its entries' size. Sales compress to about a half.
+
+Otherwise an author's padding would cost no room, and a plan could read fifty times its budget.
+"""
 _CACHED_MAX: Final = 32_768
 _CACHED_SUMS_MAX: Final = 2048
 
@@ -55,9 +62,8 @@ class ChunkIndex:
         key = log.log_id, log.branches[segment.branch].prev, segment
         chunk = self._chunks.get(key)
         if chunk is None and (batch := stores(log.log_id).read_batch(log.log_id, segment)) is not None:
-            tip = entry_id(split_batch(batch.count, batch.blob)[-1])[:TIP_BYTES]
-            name = ChunkName(log.log_id, segment.first_seq, batch.next_seq - 1, tip)
-            chunk = Chunk(name, len(batch.blob) + len(log.genesis.entry) + _PARCEL_HEAD_BYTES)
+            chunk = _measure_chunk(log, segment.first_seq, split_batch(batch.count, batch.blob))
+            name = chunk.name
             _remember(self._chunks, key, chunk)
             _remember(self._chunks, (*key[:2], Segment(segment.branch, name.first_seq, name.last_seq)), chunk)
             _remember(self._found, name, None)
@@ -74,15 +80,16 @@ class ChunkIndex:
 
     def shorten(self, stores: Stores, log: LogState, chunk: Chunk, bytes_max: int) -> Chunk:
         """Return the beginning of a chunk that fits into `bytes_max`, but at least its first entry."""
-        shorter = chunk
-        size_bytes = len(log.genesis.entry) + _PARCEL_HEAD_BYTES
-        first_seq = chunk.name.first_seq
-        for seq, entry in enumerate(self.read(stores, log, chunk.name) or (), first_seq):
-            size_bytes += len(entry) + ENTRY_HEAD_BYTES
-            if size_bytes > bytes_max and seq > first_seq:
-                break
-            shorter = Chunk(ChunkName(log.log_id, first_seq, seq, entry_id(entry)[:TIP_BYTES]), size_bytes)
-        return shorter
+        entries = self.read(stores, log, chunk.name)
+        if entries is None:
+            return chunk
+
+        def cut(count: int) -> Chunk:
+            return _measure_chunk(log, chunk.name.first_seq, entries[:count])
+
+        # Sizes need not rise strictly, but a bisection has always tested the count that it returns.
+        fitting = bisect_right(range(1, len(entries) + 1), bytes_max, key=lambda count: cut(count).size_bytes)
+        return cut(max(1, fitting))
 
     def size_of(self, stores: Stores, log: LogState, segments: Iterable[Segment]) -> int:
         """Return the size of the chunk that is stored at `segments`."""
@@ -164,6 +171,12 @@ class ChunkIndex:
 
     def is_servable(self, name: ChunkName) -> bool:
         return name not in self._unservable
+
+
+def _measure_chunk(log: LogState, first_seq: int, entries: Sequence[bytes]) -> Chunk:
+    name = ChunkName(log.log_id, first_seq, first_seq + len(entries) - 1, entry_id(entries[-1])[:TIP_BYTES])
+    batch_bytes = max(len(compress_batch(log.genesis, entries)), sum(map(len, entries)) // COMPRESSION_RATIO_MAX)
+    return Chunk(name, batch_bytes + len(log.genesis.entry) + _PARCEL_HEAD_BYTES)
 
 
 def _branches_at(log: LogState, seq: int) -> list[Branch]:

@@ -5,21 +5,22 @@ genesis lets a receiver verify every entry against the venue's root certificate.
 
     name       = LOG "." FIRST "." LAST "." TIP     log id (hex), seqs, first 8 bytes of the last entry's id (hex)
     parcel     = [1, key_id(16), nonce(24), ciphertext]                                   strict CBOR
-    ciphertext = XChaCha20-Poly1305 of [genesis, count, entries] under the key that the keyring chooses;
+    ciphertext = XChaCha20-Poly1305 of [genesis, compressed batch] under the key that the keyring chooses;
                  associated data: "tapmesh/parcel/1" || venue_id(32) || name
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
 import nacl.bindings
 import nacl.exceptions
 
+from mesh.core.batch_compression import compress_batch, decompress_batch
 from mesh.core.bundle_key import KEY_ID_BYTES, key_id
 from mesh.core.certificate import VenueRoot
-from mesh.core.chain import first_bad_signature, parse_genesis, split_batch, validate_batch
+from mesh.core.chain import Genesis, first_bad_signature, parse_genesis, split_batch, validate_batch
 from mesh.core.codec import decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES, BadSignature, entry_id, verify_signature
 from mesh.errors import PeerError
@@ -64,10 +65,10 @@ def parse_chunk_name(text: str) -> ChunkName:
 
 
 def encrypt_chunk(
-    name: ChunkName, genesis: bytes, count: int, entries: bytes, *, key: bytes, nonce: bytes, venue_id: bytes
+    name: ChunkName, genesis: Genesis, entries: Sequence[bytes], *, key: bytes, nonce: bytes, venue_id: bytes
 ) -> bytes:
-    """Return the parcel for an encoded batch of `count` entries. `nonce` must be 24 fresh random bytes."""
-    plaintext = encode([genesis, count, entries])
+    """Return the parcel for a batch of entries. `nonce` must be 24 fresh random bytes."""
+    plaintext = encode([genesis.entry, compress_batch(genesis, entries)])
     ciphertext = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_encrypt(
         plaintext, _associated_data(name, venue_id), nonce, key
     )
@@ -101,10 +102,13 @@ def decrypt_chunk(
     except nacl.exceptions.CryptoError as error:
         raise BadParcel("the chunk was modified in transit or does not match its name") from error
     match decode_array(plaintext, bytes_max=PARCEL_BYTES_MAX):
+        case [bytes(genesis_entry), bytes(compressed)] if len(genesis_entry) <= ENTRY_BYTES_MAX:
+            batch = validate_batch(name.log_id, decompress_batch(name.log_id, compressed))
         case [bytes(genesis_entry), int(count), bytes(entries)] if len(genesis_entry) <= ENTRY_BYTES_MAX:
+            # Phones and folders still have the parcels of 0.7 and earlier.
             batch = validate_batch(name.log_id, split_batch(count, entries))
         case _:
-            raise BadParcel("a decrypted chunk must be [genesis, count, entries]")
+            raise BadParcel("a decrypted chunk must be [genesis, compressed batch]")
     genesis = parse_genesis(genesis_entry, root)
     if entry_id(genesis_entry)[:LOG_ID_BYTES] != name.log_id:
         raise BadParcel("the chunk's genesis belongs to another log")

@@ -157,6 +157,8 @@ async function runTransfers(direction, transfer) {
       count += await transfer(chunk);
     } catch (error) {
       if (!error.status) throw error;
+      // A device that missed an upgrade calls a newer format corrupt, but the next device can read it.
+      if (error.status === 400 && isOlderThanPage(here)) error.status = 409;
       if (direction === "upload") await onUploadRejected(chunk, error);
       else await mark(chunk.name, { locked: false }); // A failed download is offered again later.
     }

@@ -7,13 +7,16 @@ let updateRetryAt = 0;
 
 const hasUnsavedData = () => inMemory.size > 0 || element("#file").files.length > 0;
 
+function isOlderThanPage(device) {
+  const releaseOf = (version) => version.split("+")[0];
+  return releaseOf(device.page ?? "").localeCompare(releaseOf(document.documentElement.dataset.version), "en", { numeric: true }) < 0;
+}
+
 function offersUpdate(device) {
-  const current = document.documentElement.dataset.version;
-  if (!device.page || device.page === current) return false;
+  if (!device.page || device.page === document.documentElement.dataset.version) return false;
   // Another venue at this address may run another application.
   if (about.venue && about.venue !== device.venue) return true;
-  const releaseOf = (version) => version.split("+")[0];
-  return releaseOf(device.page).localeCompare(releaseOf(current), "en", { numeric: true }) >= 0;
+  return !isOlderThanPage(device);
 }
 
 function wasJustUpdated() {

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final
 
 from mesh.core.bundle_key import key_id, open_box
-from mesh.core.chain import Genesis, encode_batch
+from mesh.core.chain import Genesis
 from mesh.core.codec import decode_array, encode
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane
@@ -67,8 +67,8 @@ class MemberKeyring:
                 return None
             secrets = [self._by_subject[subject] for subject in (MEMBERSHIP, *host.node.revocations.serials())]
         ids, key = [key_id(secret)[:_ID_BYTES] for secret in secrets], self._derive_key(secrets)
-        encrypt = partial(encrypt_chunk, name, genesis.entry, len(entries), key=key, venue_id=host.root.venue_id)
-        return lambda: encode([ids, encrypt(encode_batch(entries), nonce=host.surroundings.random_bytes(NONCE_BYTES))])
+        encrypt = partial(encrypt_chunk, name, genesis, entries, key=key, venue_id=host.root.venue_id)
+        return lambda: encode([ids, encrypt(nonce=host.surroundings.random_bytes(NONCE_BYTES))])
 
     def decryptor(self, name: ChunkName, parcel: bytes) -> Callable[[], BatchImported]:
         """Return a function that decrypts and authenticates a chunk, or raises `UnknownKey` or another `PeerError`."""

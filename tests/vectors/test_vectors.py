@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import pytest
 
+import mesh.core.batch_compression
 import mesh.core.certificate
 import mesh.core.chain
 import mesh.core.codec
@@ -70,6 +71,7 @@ VECTORS: Final[dict[str, Any]] = {
 ERRORS: Final[dict[str, type[PeerError]]] = {
     name: error
     for module in (
+        mesh.core.batch_compression,
         mesh.core.certificate,
         mesh.core.chain,
         mesh.payments.formats.online_check,
@@ -368,19 +370,20 @@ def _unseal(name: str, parcel: str) -> mesh.replication.events.BatchImported:
     return decrypt_chunk(parse_chunk_name(name), bytes.fromhex(parcel), {key_id(key): key}, root)
 
 
-@pytest.mark.parametrize("vector", VECTORS["parcel.json"]["valid"], ids=lambda vector: vector["name"][32:])
-def test_parcel_opens_and_is_made_again_to_the_byte(vector: dict[str, str]) -> None:
-    file, run = VECTORS["parcel.json"], _unseal(vector["name"], vector["parcel"]).run
+@pytest.mark.parametrize("vector", VECTORS["parcel.json"]["valid"], ids=lambda vector: vector["form"])
+def test_parcel_opens_to_its_entries_and_so_does_a_new_one(vector: dict[str, Any]) -> None:
+    file, opened = VECTORS["parcel.json"], _unseal(vector["name"], vector["parcel"])
+    assert opened.genesis.entry.hex() == vector["genesis"]
+    assert [entry.hex() for entry in opened.run.entries] == vector["entries"]
     made = encrypt_chunk(
         parse_chunk_name(vector["name"]),
-        bytes.fromhex(vector["genesis"]),
-        len(run.entries),
-        run.blob,
+        opened.genesis,
+        opened.run.entries,
         key=bytes.fromhex(file["key"]),
-        nonce=bytes.fromhex(vector["nonce"]),
+        nonce=bytes(24),
         venue_id=parse_venue_root(bytes.fromhex(file["root"])).venue_id,
     )
-    assert made.hex() == vector["parcel"]
+    assert _unseal(vector["name"], made.hex()) == opened
 
 
 @rejects("parcel.json")

@@ -1,15 +1,16 @@
 """The ledger as a replica of the mesh: lists the logs that changed, and reads entries for devices to download."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 
 from gateway import download_api as api
 from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.online_checks import OnlineCheckTable
 from gateway.settlement.accounting.rows import LedgerDamaged, LedgerRows
-from gateway.settlement_api import OfferedBatch
-from mesh.core.chain import encode_batch
+from gateway.settlement_api import OfferedBatch, offer_batch
 from mesh.core.kinds import Lane
 from mesh.device.chunks import signed_prefix
+from mesh.errors import PeerError
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_SEQ_MAX
 from mesh.replication.priority import Priority, initial_priority, sort_for_transfer
 
@@ -63,22 +64,22 @@ class LedgerReplica:
         )
         batches, room_bytes = [], request.bytes_wanted
         for log, wanted, count in planned:
-            entries = [] if log is None else self._read_batch(log, wanted, count, room_bytes)
-            batches.append(OfferedBatch(wanted.log_id, len(entries), encode_batch(entries)))
-            room_bytes -= len(batches[-1].blob)
+            batch = OfferedBatch(wanted.log_id, 0, b"")
+            if log is not None:
+                with suppress(LedgerDamaged, PeerError):  # No stored chain ends at the target, or an entry is damaged.
+                    batch = offer_batch(log.log_id, log.genesis, self._read_batch(log, wanted, count, room_bytes))
+            batches.append(batch)
+            room_bytes -= len(batch.blob)
             # A forked log is read in full, so uploads get their turn after each one.
-            if room_bytes <= 0 or len(entries) < count or (log is not None and log.is_forked):
+            if room_bytes <= 0 or batch.count < count or (log is not None and log.is_forked):
                 break
         return batches
 
     def _read_batch(self, log: LedgerLog, wanted: api.WantedRange, count: int, room_bytes: int) -> list[bytes]:
         """Exceed `count` and `room_bytes` only to reach a valid signature, without which no batch is accepted."""
         log_key = log.certificate.log_key
-        try:
-            entries = signed_prefix(self._read_range(log, wanted, count), room_bytes, log_key)
-            return entries or signed_prefix(self._read_range(log, wanted, BATCH_ENTRIES_MAX), BATCH_BYTES_MAX, log_key)
-        except LedgerDamaged:
-            return []  # No stored chain ends at the target.
+        entries = signed_prefix(self._read_range(log, wanted, count), room_bytes, log_key)
+        return entries or signed_prefix(self._read_range(log, wanted, BATCH_ENTRIES_MAX), BATCH_BYTES_MAX, log_key)
 
     def _read_range(self, log: LedgerLog, wanted: api.WantedRange, count: int) -> list[bytes]:
         start, known = 0 if log.is_forked else max(0, wanted.likely_first_seq - 1), {one.id for one in wanted.known}

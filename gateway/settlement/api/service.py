@@ -207,7 +207,7 @@ class SettlementService:
 
     async def _post_upload(self, request: Request, peer: DeviceCertificate) -> Response:
         try:
-            batches = api.decode_upload(request.body)
+            batches = await trio.to_thread.run_sync(api.decode_upload, request.body)
         except PeerError as error:
             return error_response(HTTPStatus.BAD_REQUEST, f"the upload cannot be read, nothing was stored: {error}")
         results, revoked, commit_s = await self._in_thread(lambda: self._accept(batches))

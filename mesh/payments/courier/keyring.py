@@ -20,7 +20,7 @@ from typing import Final
 
 from mesh.core.bundle_key import KeyName, SealedKeys, decode_sealed_keys, key_id, open_boxes
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import Genesis, encode_batch
+from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind
 from mesh.courier.envelopes import ENVELOPE_RECIPIENTS_MAX, is_envelope, make_envelope_key, unwrap
@@ -89,9 +89,7 @@ class Keyring:
         if not self.can_encrypt:
             return None
         nonce, venue_id = self._random_bytes(NONCE_BYTES), self._root.venue_id
-        encrypt = partial(
-            encrypt_chunk, name, genesis.entry, len(entries), encode_batch(entries), nonce=nonce, venue_id=venue_id
-        )
+        encrypt = partial(encrypt_chunk, name, genesis, entries, nonce=nonce, venue_id=venue_id)
         if key := (is_key_chunk and self._catch_up_key(genesis, entries)) or self._current_key():
             return partial(encrypt, key=key)
         recipients = self._views.bundle_keys.entitled(self._views.devices.all())
