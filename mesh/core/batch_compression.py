@@ -3,7 +3,7 @@
 ::
 
     compressed = [first_seq, prev(32), is_zstd, contents, signatures]
-    contents   = the CBOR array of each payload's bytes after `prev`; one Zstandard frame of that if `is_zstd`
+    contents   = a batch of each payload's bytes after `prev`; one Zstandard frame of that if `is_zstd`
 
 The receiver derives each entry's version, log id, seq and prev, and so gets the signed bytes back. It must validate
 them like any other batch. Signatures are random, so they stay outside the frame.
@@ -17,13 +17,13 @@ from collections.abc import Sequence
 from compression import zstd
 from typing import Final
 
-from mesh.core.chain import Genesis, encode_batch
+from mesh.core.chain import Genesis, encode_batch, split_batch
 from mesh.core.codec import TooLarge, array_header, decode_array, encode
 from mesh.core.entry import ENTRY_VERSION, ID_BYTES, SIGNATURE_BYTES, decode_entry, entry_id
 from mesh.core.kinds import Lane
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.errors import PeerError
-from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_SEQ_MAX
+from mesh.limits import BATCH_BYTES_MAX, ENTRY_SEQ_MAX
 
 _PAYLOAD_HEADER: Final = array_header(7)
 _WINDOW_LOG_MAX: Final = BATCH_BYTES_MAX.bit_length() - 1
@@ -37,7 +37,7 @@ class BadCompression(PeerError):
 def compress_batch(genesis: Genesis, entries: Sequence[bytes]) -> bytes:
     """Encode a valid batch of the log that begins with `genesis`."""
     first = decode_entry(entries[0])
-    contents = encode(
+    contents = encode_batch(
         [
             entry[len(_derive_prefix(first.log_id, seq, first.prev)) : -SIGNATURE_BYTES]
             for seq, entry in enumerate(entries, first.seq)
@@ -55,11 +55,12 @@ def decompress_batch(log_id: bytes, data: bytes) -> list[bytes]:
         case [int(first_seq), bytes(prev), bool(is_zstd), bytes(contents), bytes(signatures)] if (
             type(first_seq) is int and 0 <= first_seq <= ENTRY_SEQ_MAX and len(prev) == ID_BYTES
         ):
-            rests = _split_contents(_decompress_frame(contents) if is_zstd else contents)
+            count, excess = divmod(len(signatures), SIGNATURE_BYTES)
         case _:
             raise BadCompression("a compressed batch must be [first seq, prev(32), is_zstd, contents, signatures]")
-    if len(signatures) != len(rests) * SIGNATURE_BYTES:
+    if excess:
         raise BadCompression(f"a compressed batch must have {SIGNATURE_BYTES} bytes of signature for each entry")
+    rests = split_batch(count, _decompress_frame(contents) if is_zstd else contents)
     entries = []
     for index, rest in enumerate(rests):
         signature = signatures[index * SIGNATURE_BYTES : (index + 1) * SIGNATURE_BYTES]
@@ -90,11 +91,3 @@ def _decompress_frame(frame: bytes) -> bytes:
     if not decompressor.eof or decompressor.unused_data:
         raise BadCompression("a compressed batch must have exactly one complete Zstandard frame")
     return contents
-
-
-def _split_contents(contents: bytes) -> list[bytes]:
-    items = decode_array(contents, bytes_max=BATCH_BYTES_MAX)
-    rests = [item for item in items if isinstance(item, bytes)]
-    if len(rests) != len(items) or not 1 <= len(items) <= BATCH_ENTRIES_MAX:
-        raise BadCompression(f"a compressed batch must contain 1 to {BATCH_ENTRIES_MAX} byte strings")
-    return rests

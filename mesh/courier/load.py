@@ -6,10 +6,10 @@ destinations get equal shares of bytes, and so do the authors within a destinati
 
 One load serves both the ledger, which needs the oldest unsettled money, and zones without one, which need the newest.
 So the oldest gets `OLDEST_SHARE` of a tier's room, and the rest goes by age, so that a busy bar is covered as far back
-as a quiet one. Of 20 MB, that is about 5 MB and 11 MB. An hour at three sales a second has 8 MB.
+as a quiet one. Of 20 MB, that is about 5 MB and 11 MB. An hour at three sales a second has 5 MB.
 
-A chunk that the phone already has counts like a new one. The load is therefore bounded, and planning it reads no more
-than the budget.
+A chunk that the phone already has counts like a new one. The load is therefore bounded, and planning it reads at most
+`COMPRESSION_RATIO_MAX` times the budget, which counts compressed bytes.
 """
 
 import heapq
@@ -36,7 +36,7 @@ STANDINGS_SHARE: Final = 0.05
 """At most this much of the budget goes to standing updates before money. For a walk, that is hours of them."""
 SPARE_SHARE: Final = 1 / 3
 """Once the needs of another zone are known, at most this much of the budget goes to guesses."""
-_AUTHOR_BYTES_PER_S_MAX: Final = 2500
+_AUTHOR_BYTES_PER_S_MAX: Final = 1500
 """The rate of the whole reference event. Faster sales count as older, so false timestamps cannot claim all the room."""
 _SHORT_ENTRIES: Final = 32
 """A shorter chunk is replaced when its log grows, and so is one that is less than twice as long as the new entries."""

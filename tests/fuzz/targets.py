@@ -35,6 +35,7 @@ from gateway.settlement_api import (
     encode_upload,
     encode_upload_response,
 )
+from mesh.core.batch_compression import compress_batch, decompress_batch
 from mesh.core.certificate import decode_binding, encode_binding, parse_device_certificate, parse_venue_root
 from mesh.core.chain import KnownHead, encode_batch, encode_genesis, parse_genesis, split_batch, validate_batch
 from mesh.core.codec import decode, decode_array, encode
@@ -50,7 +51,7 @@ from mesh.core.entry import LOG_ID_BYTES, SIGNATURE_BYTES, Entry, Position, deco
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Operation, Role
 from mesh.errors import PeerError
-from mesh.limits import FRAME_BYTES_MAX
+from mesh.limits import BATCH_BYTES_MAX, FRAME_BYTES_MAX
 from mesh.payments.entries import bank_payout, trader
 from mesh.payments.entries.aborted_credit import decode_aborted_credit, encode_aborted_credit
 from mesh.payments.entries.aborted_write import AbortedWrite, decode_aborted_write
@@ -289,6 +290,14 @@ def reread_run(data: bytes) -> bytes:
     return bytes([len(run.ids)]) + encode_batch(run.entries)
 
 
+def reread_compressed_batch(data: bytes) -> bytes:
+    """Zstandard has many frames for one content, so it is the entries that must survive another round."""
+    entries = decompress_batch(LOG_ID, data)
+    validate_batch(LOG_ID, entries)
+    assert decompress_batch(LOG_ID, compress_batch(_MONEY_GENESIS, entries)) == entries
+    return data
+
+
 def reread_genesis(data: bytes) -> bytes:
     genesis = parse_genesis(data, VENUE.root)
     entry = decode_entry(data)
@@ -367,6 +376,7 @@ def reread_card_terminal(data: bytes) -> bytes:
     return b"".join(map(caisse_ap.encode_message, reader.messages))
 
 
+_MONEY_GENESIS: Final = parse_genesis(A[0], VENUE.root)
 PLAIN: Final = {
     "value": Target(
         lambda data: encode(decode(data, bytes_max=FRAME_BYTES_MAX)),
@@ -374,6 +384,11 @@ PLAIN: Final = {
     ),
     "entry": Target(lambda data: entry_bytes(decode_entry(data)), tuple(A)),
     "run": Target(reread_run, (bytes([3]) + encode_batch(A[1:4]), bytes([len(A)]) + encode_batch(A))),
+    "compressed batch": Target(
+        reread_compressed_batch,
+        (compress_batch(_MONEY_GENESIS, A[1:2]), compress_batch(_MONEY_GENESIS, A)),
+        memory_base=8 * BATCH_BYTES_MAX,
+    ),
     "genesis": Target(reread_genesis, (A[0], WORLD.earlier.entries[0])),
     "message": Target(
         lambda data: encode_message(decode_message(data))[4:],

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from mesh.version import VERSION
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.courier_page import LOG, SALES, errand, open_courier_page, show_state
 
@@ -56,6 +57,17 @@ def test_delivery_uploads_before_it_downloads(page):
     later = SALES | {"name": f"{LOG}.6.9.{'0' * 16}"}
     page.run(f"storeChunk({{ venue, ...{json.dumps(later)} }}, new ArrayBuffer(9))")
     assert run_round(page)["zones"] == 0
+
+
+@pytest.mark.parametrize(("release", "is_kept"), [("0.7.20261201.1", True), (VERSION.partition("+")[0], False)])
+def test_chunk_that_a_device_calls_corrupt_is_kept_if_that_device_missed_an_upgrade(page, release, is_kept):
+    page.run(f"storeChunk({{ venue, ...{json.dumps(SALES)} }}, new ArrayBuffer(9))")
+    page.run(f"""
+      here = {{ place: "Tent", page: "{release}+0" }};
+      transfers = [{{ ...{json.dumps(SALES)}, direction: "upload" }}];
+      runTransfers("upload", () => Promise.reject(Object.assign(new Error("malformed"), {{ status: 400 }})))
+    """)
+    assert page.run("[...carried.keys()]") == [SALES["name"]] * is_kept
 
 
 def test_updates_and_newest_sales_are_uploaded_before_history(page):

@@ -47,7 +47,7 @@ def compressed_fields(log: LogWriter, first_seq: int, last_seq: int) -> list[Val
     """Return the fields of a compressed batch without Zstandard, by the specification."""
     entries = [decode_entry(entry) for entry in log.entries[first_seq : last_seq + 1]]
     rests = [encode(entry.time_ms) + encode(entry.kind) + encode(entry.body) for entry in entries]
-    return [first_seq, entries[0].prev, False, encode(rests), b"".join(entry.data[-64:] for entry in entries)]
+    return [first_seq, entries[0].prev, False, encode_batch(rests), b"".join(entry.data[-64:] for entry in entries)]
 
 
 def parcel_vectors(venue: Venue, strangers: Venue, log: LogWriter, other: LogWriter) -> dict[str, object]:

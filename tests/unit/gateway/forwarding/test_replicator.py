@@ -13,12 +13,15 @@ from gateway.forwarding.sender import ServiceUnreachable
 from gateway.forwarding.statements import UPLOADER_GRACE_S
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.api.service import error_response
+from gateway.settlement_api import decode_upload, encode_upload, offer_batch
 from gateway.upstreams.settlement import UpstreamRefused, UpstreamUnavailable
-from mesh.core.codec import encode
+from mesh.core.chain import parse_genesis
+from mesh.core.codec import TooLarge, encode
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import LogFlag
 from mesh.errors import PeerError
+from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest
@@ -363,6 +366,24 @@ async def test_long_poll_ends_for_what_the_device_needs_now(sites, venue, lane, 
     sites.store(new_log(venue, "other", 1, lane))
     assert sites.ledger.replica.has_changed(page.next_since, page.last_check, serial if metered else None) is wakes
     assert await bar.client.wait(replace(page, instance=bytes(8)), metered=metered) is True
+
+
+async def test_backlog_is_compressed_in_both_directions(sites, venue):
+    log, near, far = new_log(venue, "other", 1000), await sites.add("near"), await sites.add("far")
+    await near.receive(log)
+    await near.run()
+    await far.run()
+    assert far.has(log)
+    assert max(near.transferred_bytes, far.transferred_bytes) < sum(map(len, log.entries)) / 3
+
+
+def test_upload_cannot_expand_beyond_the_limit_of_a_body(venue):
+    log = grow(new_log(venue, "other", 0), 8, bytes(30_000))
+    batch = offer_batch(log.log_id, parse_genesis(log.entries[0], venue.root), log.entries)
+    fitting = UPSTREAM_BATCH_BYTES_MAX // len(batch.blob)
+    assert decode_upload(encode_upload([batch] * fitting)) == [batch] * fitting
+    with pytest.raises(TooLarge, match="expands"):
+        decode_upload(encode_upload([batch] * (fitting + 1)))
 
 
 async def test_ledger_that_refuses_uploads_is_never_reached(sites):

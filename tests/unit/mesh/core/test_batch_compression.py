@@ -43,7 +43,7 @@ def compress(log, entries):
 
 
 def with_contents(items, *, is_zstd=False):
-    contents = zstd.compress(encode(items)) if is_zstd else encode(items)
+    contents = zstd.compress(encode_batch(items)) if is_zstd else encode_batch(items)
     return encode([1, bytes(32), is_zstd, contents, bytes(64 * len(items))])
 
 
@@ -110,7 +110,7 @@ def test_frame_of_a_gigabyte_is_refused_without_the_memory():
 
 
 def test_frame_cannot_reserve_more_than_a_batch():
-    frame = bytearray(zstd_frame(encode([b""])))
+    frame = bytearray(zstd_frame(encode_batch([b""])))
     assert len(decompress_batch(LOG_ID, encode([1, bytes(32), True, bytes(frame), bytes(64)]))) == 1
     frame[5] += 8  # Doubles the window.
     with pytest.raises(BadCompression, match="memory"):
@@ -127,10 +127,11 @@ MALFORMED = {
     "no entries": with_contents([]),
     "too many entries": with_contents([b""] * (BATCH_ENTRIES_MAX + 1)),
     "an entry that is no byte string": with_contents([b"", 1]),
-    "a missing signature": encode([1, bytes(32), False, encode([b"", b""]), bytes(64)]),
-    "a short prev": encode([1, bytes(31), False, encode([b""]), bytes(64)]),
-    "a negative seq": encode([-1, bytes(32), False, encode([b""]), bytes(64)]),
-    "a boolean seq": encode([True, bytes(32), False, encode([b""]), bytes(64)]),
+    "a missing signature": encode([1, bytes(32), False, encode_batch([b"", b""]), bytes(64)]),
+    "a part of a signature": encode([1, bytes(32), False, encode_batch([b""]), bytes(65)]),
+    "a short prev": encode([1, bytes(31), False, encode_batch([b""]), bytes(64)]),
+    "a negative seq": encode([-1, bytes(32), False, encode_batch([b""]), bytes(64)]),
+    "a boolean seq": encode([True, bytes(32), False, encode_batch([b""]), bytes(64)]),
     "no frame": encode([1, bytes(32), True, bytes(ENTRY_BODY_BYTES_MAX), bytes(64)]),
     "an empty frame": encode([1, bytes(32), True, b"", bytes(64)]),
     "too few fields": encode([1, bytes(32)]),
@@ -139,7 +140,7 @@ MALFORMED = {
 
 @pytest.mark.parametrize("data", MALFORMED.values(), ids=MALFORMED)
 def test_malformed_batch_is_refused(data):
-    with pytest.raises(BadCompression):
+    with pytest.raises(PeerError):
         decompress_batch(LOG_ID, data)
 
 

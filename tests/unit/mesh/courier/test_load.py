@@ -5,6 +5,7 @@ import pytest
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier import exchange
+from mesh.courier.chunk_index import COMPRESSION_RATIO_MAX
 from mesh.courier.parcels import parse_chunk_name
 from mesh.courier.priorities import CELL_ENTRIES, NEWEST_ENTRIES
 from mesh.limits import BRANCHES_PER_LOG_MAX
@@ -12,7 +13,7 @@ from mesh.payments.courier.keyring import Keyring
 from mesh.replication.events import BatchImported
 from mesh.shell.storage.store import BatchStore
 from tests.support.couriers.site import Office, Phone
-from tests.support.couriers.zones import BUDGET, UNKNOWN_KIND, Site, has_entry, store
+from tests.support.couriers.zones import BUDGET, UNKNOWN_KIND, Site, append_filler, has_entry, store
 
 
 def has_all(place, *logs):
@@ -56,6 +57,27 @@ async def test_empty_phone_gets_the_newest_of_each_tier_in_priority_order(site):
     assert all(has_entry(site.far, log, seq) for log, seq in ((gateway, 301), (gateway, 1001), (taps, 1500)))
 
 
+async def test_budget_counts_what_the_phone_stores(site):
+    log, phone = site.log("bar", 1000, settled=False), Phone(budget=220_000)
+    assert sum(map(len, log.entries)) > 1.2 * phone.budget
+    await phone.visit(site.near)
+    assert held_bytes(phone) <= phone.budget
+    assert all(0 <= phone.offers[name]["bytes"] - len(parcel) < 100 for name, parcel in phone.parcels.items())
+    await phone.visit(site.far)
+    assert has_all(site.far, log)
+
+
+async def test_padding_that_compresses_to_nothing_still_takes_room(site):
+    log, phone = site.log("stolen", 0), Phone(budget=BUDGET)
+    for _ in range(1000):
+        log.append(UNKNOWN_KIND, bytes(2000))
+    store(site.near, log)
+    await phone.visit(site.near)
+    names = map(parse_chunk_name, phone.names_of(log.log_id))
+    count = sum(name.last_seq + 1 - name.first_seq for name in names)
+    assert BUDGET < 2000 * count <= COMPRESSION_RATIO_MAX * BUDGET
+
+
 @pytest.mark.full
 async def test_zone_far_behind_converges_while_new_taps_go_first(site):
     logs = [site.log(f"bar {number}", 1500) for number in range(3)]
@@ -94,7 +116,7 @@ async def test_fork_that_is_larger_than_the_budget_reaches_both_zones(site, extr
     rival = log.fork()
     site.grow(log, 900)
     for _ in range(900 + extra):
-        rival.append(UNKNOWN_KIND, bytes(101))
+        append_filler(rival, 167)
     site.settled[log.log_id] = rival.head_seq
     store(site.far, rival)
     phone = Phone(budget=BUDGET)
@@ -106,7 +128,7 @@ async def test_fork_that_is_larger_than_the_budget_reaches_both_zones(site, extr
 
 @pytest.mark.full
 async def test_large_entries_of_one_author_do_not_displace_other_sales(site):
-    flood = site.log("stolen", 100, body=bytes(30_000))
+    flood = site.log("stolen", 100, body_bytes=30_000)
     site.settled.pop(flood.log_id)
     sales, phone = site.log("bar", 300, settled=False), Phone(budget=1_000_000)
     assert (await phone.exchange(site.near))["left_behind"]

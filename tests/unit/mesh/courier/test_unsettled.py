@@ -6,8 +6,8 @@ from mesh.core.kinds import Kind, Lane
 from mesh.courier.parcels import parse_chunk_name
 from mesh.courier.priorities import CELL_ENTRIES
 from mesh.payments.entries.heartbeat import Heartbeat
-from tests.support.couriers.site import CASH_SALE, Office, Phone
-from tests.support.couriers.zones import BUDGET, UNKNOWN_KIND, Site, has_entry, store
+from tests.support.couriers.site import Office, Phone
+from tests.support.couriers.zones import BUDGET, Site, append_filler, append_sale, has_entry, store
 from tests.support.devices.telemetry import lost
 from tests.support.factory import NOON_MS
 
@@ -26,7 +26,7 @@ def register(site, name, *, hours, every_s, start_s=0, **options):
     log = site.log(name, 0, settled=False, time_ms=NOON_MS + 1000 * start_s, **options)
     for sale in range(1, int(hours * HOUR_S // every_s) + 1):
         log.time_ms = NOON_MS + int(1000 * (start_s + sale * every_s))
-        log.append(Kind.SALE, CASH_SALE)
+        append_sale(log)
     store(site.near, log)
     return log
 
@@ -104,7 +104,7 @@ async def test_author_whose_sales_all_claim_to_be_the_newest_leaves_room_for_oth
     flood = site.log("stolen", 0, settled=False)
     for _ in range(300):
         flood.time_ms = NOON_MS
-        flood.append(UNKNOWN_KIND, bytes(3000))
+        append_filler(flood, 3000)
     store(site.near, flood)
     honest = site.log("bar", 2000, settled=False)
     await Phone(budget=3 * BUDGET).visit(site.near, site.far)
