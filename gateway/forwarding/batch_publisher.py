@@ -4,11 +4,13 @@ The service sends the gateway one acknowledgement per log, of about 700 bytes. T
 service to sign a batch for those logs that the mesh lags behind on, and publishes that instead: 26 bytes per log.
 
 A log with a fork or quarantined entries is acknowledged individually, because a batch cannot express those details.
+Nor can it state that signatures are valid, so each round of batches may be followed by one attestation.
 """
 
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
+from gateway.forwarding.attestation_schedule import AttestationSchedule
 from gateway.forwarding.batch_schedule import BatchSchedule
 from mesh.core.certificate import VenueRoot
 from mesh.payments.formats.acknowledgement import Acknowledgement, decode_acknowledgement
@@ -44,6 +46,7 @@ class BatchPublisher:
         self._views, self._root, self._service, self._log = views, root, service, log
         self._now = now
         self._schedule = BatchSchedule()
+        self._attestations = AttestationSchedule[bytes](views.receipts.attested_seq)
         self._withheld: dict[bytes, Acknowledgement] = {}
         """The newest acknowledgement of each log, unless it was published individually."""
         self._batches_seen = views.receipts.batch_count
@@ -52,6 +55,7 @@ class BatchPublisher:
         """Drop the withheld acknowledgements, because the ledger was restored or has another signer."""
         self._withheld.clear()
         self._schedule = BatchSchedule()
+        self._attestations = AttestationSchedule[bytes](self._views.receipts.attested_seq)
 
     async def publish(self, acks: Sequence[bytes]) -> int:
         """Take new, verified acknowledgements and publish whatever is due.
@@ -68,6 +72,8 @@ class BatchPublisher:
                 published += 1
             else:
                 self._withheld[ack.log_id] = ack
+                if ack.is_attestation:
+                    self._attestations.add(ack.log_id, ack.head_seq, data, self._now())
         return published + await self._publish_batches()
 
     async def _publish_batches(self) -> int:
@@ -84,7 +90,15 @@ class BatchPublisher:
         if due:
             self._schedule.published(len(due), self._now())
             self._batches_seen = view.batch_count
+            await self._publish_attestation()
         return covered + sum(map(len, due))
+
+    async def _publish_attestation(self) -> None:
+        """Publish at most one, because a carrier may be a register, whose taps share the disk with each commit."""
+        with self._views.changing:
+            ack = self._attestations.pop_due(self._now())
+        if ack is not None:
+            await self._log.publish(ack)
 
     def _is_covered(self, log_id: bytes) -> bool:
         withheld = self._withheld.get(log_id)

@@ -15,7 +15,7 @@ REFERENCE_SALES: Final = 400_000
 REFERENCE_READERS: Final = 200
 MAIN_ZONE: Final = "main"
 FAR_ZONE: Final = "far"
-FORMAT: Final = 3
+FORMAT: Final = 4
 """Increase this when the generator's output changes, so that kept stores are not reused."""
 
 

@@ -66,6 +66,11 @@ class Acknowledgement:
     def fully_verified(self) -> bool:
         return self.verified_up_to > self.head_seq
 
+    @property
+    def is_attestation(self) -> bool:
+        """True if it states that all signatures on the chain are valid. Any quarantined entry might be a bad one."""
+        return self.fully_verified and not self.set_aside_count
+
 
 @dataclass(frozen=True, slots=True)
 class VerifiedAcknowledgement:

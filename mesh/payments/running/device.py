@@ -19,6 +19,7 @@ from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Usage
 from mesh.core.tables import Tables
+from mesh.device.attestations import Attestation
 from mesh.errors import LocalError
 from mesh.limits import QUOTA_STOP_SHARE
 from mesh.payments.device.closing import ReaderNight
@@ -38,6 +39,7 @@ from mesh.payments.running.upstreams import Uplink, UpstreamHealth
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.membership.chip_keys import ChipKeyring
 from mesh.payments.views.quota_text import quota_advice, quota_problem
+from mesh.payments.views.settlement.acknowledgements import relies_on_attestations
 from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS
 from mesh.payments.views.wristbands.evidence import DoubleSpendProof
 from mesh.payments.views.wristbands.standing import Conflict, TapRef
@@ -182,6 +184,19 @@ class Device(Host):
         async with self._own_limiter:
             own = self._own_reader
             return await self.replica.read(lambda replica: work(lambda log_id: own if log_id in own_logs else replica))
+
+    def attestation(self, log_id: bytes) -> Attestation | None:
+        if not relies_on_attestations(self.certificate):
+            return None
+        with self.views.changing:
+            return self.views.receipts.attestation(log_id)
+
+    def awaits_attestations(self) -> bool:
+        """Acknowledgements are transferred after the money logs, so they arrive at the end of a backlog."""
+        if not relies_on_attestations(self.certificate):
+            return False
+        backlog = self.node.backlog(trio.current_time())
+        return backlog is not None and not backlog.is_stalled
 
     def runs_twice(self) -> bool:
         """Return True if a copy of this device has run since this process started."""

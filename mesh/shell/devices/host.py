@@ -18,6 +18,7 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Usage
 from mesh.core.revocation import RevocationStatement, parse_revocation
+from mesh.device.attestations import Attestation
 from mesh.device.coverage import Coverage
 from mesh.device.writing import deferred_write, heights
 from mesh.limits import BACKGROUND_WRITE_BYTES
@@ -75,7 +76,9 @@ class Host(ABC):
         self.replica = replica
         self._changed_logs: set[bytes] = set()
         """Logs with writes queued in the replica since it last asked for their heights."""
-        self.verifier = Verifier(replica, self.log_key, self._on_bad_signature, self.precedence.yield_to_tap, runtime)
+        self.verifier = Verifier(
+            replica, self, self.node.revocations, self._on_bad_signature, self.precedence.yield_to_tap, runtime
+        )
         self._coverage = Coverage(application)
         self.checkpoints = Checkpointer(
             checkpoint, application, self._coverage, self.node.frontier, self.precedence, runtime
@@ -368,6 +371,7 @@ class Host(ABC):
     def _on_revoked(self, statement: RevocationStatement) -> None:
         with self.application.changing:
             self.application.revoke(statement)
+        self.verifier.apply_revocations()
         self._spawn(self._store_revocation, statement)
         self.notify(notices.RevocationReceived(statement))
 
@@ -403,6 +407,14 @@ class Host(ABC):
 
     def log_key(self, log_id: bytes) -> bytes:
         return self.node.frontier.logs[log_id].genesis.certificate.log_key
+
+    def attestation(self, log_id: bytes) -> Attestation | None:
+        """Return a statement that spares this node the verification of a log, if the application has one."""
+        return None
+
+    def awaits_attestations(self) -> bool:
+        """Return True while such statements may be among the entries that are being received."""
+        return False
 
     # -- Running ---------------------------------------------------------------------------------------------------
 

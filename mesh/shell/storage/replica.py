@@ -112,6 +112,10 @@ class Replica:
     async def read[Result](self, work: Callable[[BatchStore], Result], *, hurry: bool = True) -> Result:
         """Run `work` in a thread on the reading connection, after :meth:`flushed`."""
         await self.flushed(hurry=hurry)
+        return await self.read_committed(work)
+
+    async def read_committed[Result](self, work: Callable[[BatchStore], Result]) -> Result:
+        """Like :meth:`read`, for rows that are known to be committed. It neither waits for a commit nor causes one."""
         return await self._in_thread(partial(work, self.reader), limiter=self._read_limiter)
 
     async def run(

@@ -22,9 +22,11 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
 from mesh.core.chain import EntryBatch, Genesis
-from mesh.core.kinds import Kind, Lane
+from mesh.core.entry import Position
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.signing import Domain
 from mesh.core.tables import Table, Tables
+from mesh.device.attestations import Attestation
 from mesh.errors import PeerError
 from mesh.payments.formats.acknowledgement import Acknowledgement, decode_acknowledgement, encode_origin, peek_head
 from mesh.payments.formats.acknowledgement_batch import AcknowledgedHead, batch_of_one, decode_acknowledgement_batch
@@ -38,6 +40,11 @@ _LIVE: Final = b""
 
 type _Unverified = dict[bytes, tuple[int, bytes]]
 """The seq and encoding of one log's newest unverified acknowledgements, by epoch key and carrier."""
+
+
+def relies_on_attestations(device: DeviceCertificate) -> bool:
+    """Return False for a manager, whose closings and bank payouts must not depend on the ledger's key."""
+    return Role.MANAGER not in device.roles
 
 
 @dataclass(eq=False, slots=True)
@@ -235,6 +242,25 @@ class AcknowledgementsView:
         proof, is_individual = self._heads.proof(key, log_id), self._heads.individual(key, log_id)[0] == seq
         batch = batch_of_one(decode_acknowledgement(proof)) if is_individual else decode_acknowledgement_batch(proof)
         return next(head for head in batch.heads if head.log_id == log_id)
+
+    def attestation(self, log_id: bytes) -> Attestation | None:
+        """Return the highest head of a log up to which a live epoch has found every signature valid.
+
+        Batches never count: they name no entry id, and the service signs them before it has verified the entries.
+        """
+        self.verify(log_id)
+        found = []
+        for service in self._trusted():
+            for epoch_key in service.live.values():
+                _, body = self._heads.individual(epoch_key, log_id)
+                if body and (ack := decode_acknowledgement(body)).is_attestation:
+                    found.append(Attestation(service.certificate.serial, Position(ack.head_seq, ack.head_id)))
+        return max(found, key=lambda attestation: attestation.head.seq, default=None)
+
+    def attested_seq(self, log_id: bytes) -> int:
+        """Return the seq of :meth:`attestation`, or -1."""
+        attestation = self.attestation(log_id)
+        return -1 if attestation is None else attestation.head.seq
 
     @property
     def own_progress(self) -> int:

@@ -177,12 +177,12 @@ def test_signatures_that_were_checked_are_not_checked_again(store):
     store_range(store, LOG, 0, 19)
     assert store.unverified_entries() == 20
     first = store.unverified(0, 2)
-    assert [entries for _, _, entries in first] == [LOG.entries[:5], LOG.entries[5:10]]
+    assert first == [(1, LOG.log_id, Segment(0, 0, 4)), (2, LOG.log_id, Segment(0, 5, 9))]
     with store.transaction():
         store.mark_verified([number for number, _, _ in first])
     assert store.unverified_entries() == 10
-    assert [entries[0] for _, _, entries in store.unverified(0, 9)] == [LOG.entries[10], LOG.entries[15]]
-    assert [entries[0] for _, _, entries in store.unverified(first[-1][0], 1)] == [LOG.entries[10]]
+    assert [place for _, _, place in store.unverified(0, 9)] == [Segment(0, 10, 14), Segment(0, 15, 19)]
+    assert [place for _, _, place in store.unverified(first[-1][0], 1)] == [Segment(0, 10, 14)]
 
 
 # -- Opening -------------------------------------------------------------------------------------------------------
@@ -409,9 +409,8 @@ def test_changed_entry_is_neither_read_nor_blamed_on_its_author(store, damaged_s
         store.read_batch(log.log_id, Segment(0, 0, 3))
     with pytest.raises(StoreDamaged, match="has a damaged entry"):
         store.read_at(log.log_id, damaged_seq)
-    with pytest.raises(StoreDamaged, match="has a damaged entry"):
-        store.unverified(0, 1)
     damaged_files = []
     store.on_damage = lambda path, error: damaged_files.append(path)
-    assert store.unverified(0, 1) == [(1, log.log_id, [])]
-    assert damaged_files == [store.path]
+    chunk = store.read_batch(log.log_id, Segment(0, 0, 3))
+    assert chunk is None or chunk.next_seq <= damaged_seq
+    assert set(damaged_files) == {store.path}
