@@ -202,7 +202,7 @@ def _log_line(listed: _ListedLog, untrusted_from: int | None) -> str:
         f"{forks} forks" if forks else "",
         f"{detached} detached segments" if detached else "",
         f"untrusted from entry {untrusted_from}" if untrusted_from is not None else "",
-        f"{listed.unverified} signatures to verify" if listed.unverified else "verified",
+        f"{listed.unverified} signatures not verified here" if listed.unverified else "verified",
     ]
     return (
         f"{listed.stored.log_id.hex()}  {certificate.name} ({roles}) {listed.genesis.lane.name.lower()}: "

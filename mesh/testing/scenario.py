@@ -292,6 +292,8 @@ class Scenario:
     adversaries: Mapping[str, int] = field(default_factory=dict)
     adversaries_at_once: int = 0
     """The number of adversary kinds that each seed draws; 0 for all."""
+    planted_logs: int = 0
+    """The number of long logs that a swindler writes, most of them with invalid inner signatures."""
     real_signatures: float = 0.0
     """Fraction of seeds that use Ed25519. The others use a faster keyed hash."""
     links_wanted: int = LINKS_WANTED
@@ -390,6 +392,8 @@ def validate_scenario(scenario: Scenario) -> None:
         raise BadScenario("at least one zone needs a till: without one no wristband ever has a balance")
     if not any(zone.readers for zone in scenario.zones):
         raise BadScenario("at least one zone needs a reader: without one nothing is sold")
+    if scenario.planted_logs and not scenario.adversaries.get(Adversary.SWINDLER.value):
+        raise BadScenario("planted_logs needs the adversary swindler, who writes them")
     _check_phones(scenario.phones, names)
     _check_values(scenario)
     _check_actions(scenario)

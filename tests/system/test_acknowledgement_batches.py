@@ -5,6 +5,7 @@ from collections import Counter
 
 import pytest
 
+from gateway.forwarding.attestation_schedule import ENTRIES_MIN
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.entry import decode_entry
@@ -57,6 +58,19 @@ async def test_quarantined_entry_is_reported_individually(site):
     await site.bar.append(Lane.MONEY, Kind.TAP, b"malformed")
     await site.run()
     assert await published(site) == {Kind.RECEIPT: 1}
+
+
+@pytest.mark.parametrize("bad_seq", [None, 100])
+async def test_long_log_is_attested_unless_it_has_a_bad_signature(site, bad_seq):
+    log = LogWriter(site.venue.device("bar", Role.READER))
+    for seq in range(1, ENTRIES_MIN):
+        (log.append_forged if seq == bad_seq else log.append)(999, b"")
+    receive(site, log)
+    async with site.serving():
+        while not (await published(site))[Kind.RECEIPT]:  # The service verifies in the background.
+            await site.bar.append(Lane.MONEY, 999, b"")
+            await site.sync()
+    assert site.bar.views.receipts.attested_seq(log.log_id) == (log.head_seq if bad_seq is None else -1)
 
 
 async def test_busy_venue_waits_for_the_interval_and_a_second_sender_adds_nothing(site):

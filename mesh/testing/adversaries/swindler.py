@@ -18,11 +18,13 @@ from mesh.payments.entries.tap_body import TAP_ID_BYTES, AbortBody, TapBody, dec
 from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, key_id, record_hash
 from mesh.replication.frontier import Segment
 from mesh.testing.adversaries.base import AdversaryProcess
+from mesh.testing.adversaries.planter import Planter
 from mesh.testing.scenario import Adversary
 from mesh.testing.virtual.authority import EnrolledDevice, derive_seed
 from reader.card import seal
 
 SWINDLES_EVERY_S: Final = (2.0, 6.0)
+PLANTS_EVERY_S: Final = (2.0, 8.0)
 AMOUNT_MAX: Final = 2_000
 SECOND_BRANCH_DELAY_S: Final = (5.0, 25.0)
 DETACHED_GAP: Final = 500
@@ -64,6 +66,14 @@ class Swindler(AdversaryProcess):
     def start(self) -> None:
         super().start()
         self.repeat(SWINDLES_EVERY_S, self._swindle)
+        if self.simulation.scenario.planted_logs:
+            self.repeat(PLANTS_EVERY_S, self._plant)
+
+    def _plant(self) -> None:
+        truth, tap = self.simulation.truth, self._pick_tap()
+        if tap is not None and self.live_links() and truth.planted_logs < self.simulation.scenario.planted_logs:
+            Planter(self, self._filler, lambda: (Kind.TAP, self._make_sale(tap).encode())).plant(truth.planted_logs)
+            truth.planted_logs += 1
 
     def _swindle(self) -> None:
         tap = self._pick_tap()

@@ -379,6 +379,8 @@ def _check_rules_enforced(world: World) -> Iterator[str]:
 
 
 def _check_adversary_taps(world: World) -> Iterator[str]:
+    for name, seq in world.truth.wrongly_skipped:
+        yield f"{name} skipped the verification of an entry with an invalid signature, at seq {seq}"
     devices = running_devices(world)
     if devices and any(not device.is_honest for device in world.devices.values()):
         process = devices[0].process

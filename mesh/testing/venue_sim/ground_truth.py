@@ -53,6 +53,12 @@ class GroundTruth:
     """Tap ids erased by restoring a backup before they were safely replicated. The invariants exempt them."""
     tolerated_violations: list[tuple[str, str, str]] = field(default_factory=list)
     """Links kept open despite a protocol violation, as (device, adversary, violation)."""
+    planted_logs: int = 0
+    """The number of long logs that swindlers have written."""
+    skipped_entries: int = 0
+    """The number of signatures that devices did not verify because of an attestation."""
+    wrongly_skipped: list[tuple[str, int]] = field(default_factory=list)
+    """Those of them that are invalid, as (device, seq)."""
     revoked: dict[int, dict[bytes, Position]] = field(default_factory=dict)
     """The cutoff of each revocation issued, by certificate serial number."""
     zone_names: dict[str, str] = field(default_factory=dict)

@@ -10,6 +10,7 @@ import random
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, Protocol
 
 from mesh.core.certificate import VenueRoot
@@ -81,6 +82,10 @@ class ProcessEnvironment(Protocol):
         """Record that a bar declined a record that only a standing update showed to be outdated."""
         ...
 
+    def on_signatures_skipped(self, device: str, first_seq: int, entries: Sequence[bytes], log_key: bytes) -> None:
+        """Record that a device relied on an attestation for these consecutive entries."""
+        ...
+
     def on_batch_stored(self, device: str, batch: EntryBatch, *, is_own: bool) -> None:
         """Record that a device committed its own entries or accepted new ones from a peer."""
         ...
@@ -122,7 +127,7 @@ class SimProcess:
         self.link_policy = LinkPolicy(self.certificate, self.node.revocations)
         self.synced_at: dict[int, float] = {}
         self.prover = SimProver(self, world.clock, lambda conflict: world.on_conflict_proven(self.name, conflict))
-        self.verifier = SimVerifier(storage, self.node, self.post, lambda: self.alive)
+        self.verifier = SimVerifier(self, partial(world.on_signatures_skipped, self.name))
         self.notes: list[str] = []
         self.peak_outbox_bytes = 0
         self.peak_jobs = 0
@@ -233,6 +238,7 @@ class SimProcess:
             case events.Revoked(statement):
                 digest, body = hashlib.sha256(statement.body).digest(), statement.body
                 self.prover.prove_conflicts(self.cards.revoke(statement))
+                self.verifier.apply_revocations()
                 self.write_own(lambda store: store.put_statement(digest, body))
             case events.PeerReady(link) | events.InSync(link):
                 self._on_link_progress(effect, link)

@@ -8,7 +8,7 @@ import hashlib
 import random
 import tempfile
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -16,6 +16,7 @@ from types import TracebackType
 from typing import Final, Protocol, Self
 
 from mesh.core.chain import EntryBatch
+from mesh.core.entry import find_bad_signatures
 from mesh.core.kinds import Operation, Role
 from mesh.limits import BRANCHES_PER_LOG_MAX
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
@@ -283,6 +284,10 @@ class World:
 
     def on_declined_by_update(self) -> None:
         self.standings_oracle.counts["declined"] += 1
+
+    def on_signatures_skipped(self, device: str, first_seq: int, entries: Sequence[bytes], log_key: bytes) -> None:
+        self.truth.skipped_entries += len(entries)
+        self.truth.wrongly_skipped += ((device, seq) for seq in find_bad_signatures(first_seq, entries, log_key))
 
     def on_top_up_kept(self, intent: Intent) -> None:
         self.truth.kept_top_ups[intent.tap_id] = intent
