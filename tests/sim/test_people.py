@@ -104,6 +104,10 @@ EPISODES = {
         "top_up=50 Bob.top_up=50 buy@C!ac buy@C!ac buy@C Bob.buy@C!ac Bob.buy@C!ac Bob.buy@C lose"
     ),
     "three_cancelled_sales_in_a_row": "top_up=50 buy@C!ac buy@C!ac buy@C!ac buy@C",
+    "lost_payout_after_a_cancelled_credit_is_a_named_guess": (
+        "top_up pay_out copy top_up=50#6!ac thief.buy give_to_guest buy=2 partition pay_out lose top_up@B=30"
+    ),
+    "till_is_found_with_a_stopped_clock": "stop_clock@B lose@B write_off find",
     "top_up_returned_after_a_cutoff": "top_up=50 partition top_up=50#2!ac buy@C=8 lose revoke find",
     "cancelled_sale_after_an_untrusted_one": "top_up=30 partition@B buy@B lose@B revoke buy@C!acr find top_up=90",
     "untrusted_top_up_after_a_cancelled_sale": "top_up@B buy@C=5!ac top_up@B steal@B#2 top_up",
@@ -319,6 +323,15 @@ def test_seeds_move_money_in_every_way_and_are_mostly_exact():
 @pytest.mark.full
 def test_a_seed_tells_the_same_story_every_time():
     assert run_history(draw_history(4)) == run_history(draw_history(4))
+
+
+@pytest.mark.parametrize(("bank", "lost_minor"), [("", 10_00), ("bank_rejects", 0)], ids=["transferred", "rejected"])
+def test_purchase_after_a_revoked_managers_payout_has_two_histories(bank, lost_minor):
+    """Only the bank knows whether it made the transfer, so the bar serves the guest."""
+    outcome = run_history(parse_history(f"top_up end_event claim {bank} sign export revoke_manager buy hurried"))
+    assert not outcome.violations, outcome
+    assert "sale EUR 10.00, approved" in str(outcome)
+    assert outcome.excused.get(Excuse.UNFORESEEABLE, 0) == lost_minor
 
 
 def test_cancelled_sales_in_a_row_need_no_decision():

@@ -196,7 +196,12 @@ class WristbandAccounts:
         # Adjustments fill gaps. They are among the claims, so no other account needs to be computed.
         adjustments = self.account(wristband).adjustments if wristband in self._ingest.claims else ()
         return ledger.history_has_gaps(
-            self.transactions(wristband), self._logs.contexts, self._ingest.aborts, self._logs.tap, adjustments
+            self.transactions(wristband),
+            self._logs.contexts,
+            self._ingest.aborts,
+            self._logs.tap,
+            lambda: self._ingest.aborted_writes.of(wristband),
+            adjustments,
         )
 
     def stored_balances(self) -> dict[bytes, int]:
@@ -256,7 +261,14 @@ class WristbandAccounts:
         payouts = self._ingest.payouts.of(wristband)
         rules = self._logs.rules_version()
         postings = ledger.compute_postings(
-            transactions, self._logs.contexts, self._ingest.aborts, self._logs.tap, claims, rules, payouts
+            transactions,
+            self._logs.contexts,
+            self._ingest.aborts,
+            self._logs.tap,
+            lambda: self._ingest.aborted_writes.of(wristband),
+            claims,
+            rules,
+            payouts,
         )
         return transactions, postings
 

@@ -36,6 +36,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation
+from mesh.payments.entries.aborted_write import AbortedWrite
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.tap_body import ABOUT_BYTES, AbortBody, TapBody
@@ -186,6 +187,7 @@ def compute_postings(
     logs: Mapping[int, LogContext],
     aborts: AbortIndex,
     load_tap: Callable[[Transaction], TapBody],
+    load_aborted_writes: Callable[[], Iterable[AbortedWrite]],
     claims: Iterable[ReimbursementClaim],
     rules: int,
     payouts: tuple[SignedPayout, ...] = (),
@@ -236,9 +238,8 @@ def compute_postings(
     for signed in account.adjustments:
         for target, amount_minor in adjustment_lines(signed.body, in_suspense).items():
             lines[signed.entry_id, target] = amount_minor
-    return WristbandPostings(
-        lines, account, history_has_gaps(transactions, logs, aborts, load_tap, account.adjustments)
-    )
+    has_holes = history_has_gaps(transactions, logs, aborts, load_tap, load_aborted_writes, account.adjustments)
+    return WristbandPostings(lines, account, has_holes)
 
 
 def records_of(load_tap: Callable[[Transaction], TapBody], tx: Transaction) -> TapRecords:
@@ -274,6 +275,7 @@ def history_has_gaps(
     logs: Mapping[int, LogContext],
     aborts: AbortIndex,
     load_tap: Callable[[Transaction], TapBody],
+    load_aborted_writes: Callable[[], Iterable[AbortedWrite]],
     adjustments: Iterable[SignedAdjustment],
 ) -> bool:
     return has_gaps(
@@ -281,6 +283,7 @@ def history_has_gaps(
         lambda record: aborted_by(record, logs, aborts),
         lambda tx: record_consumed(load_tap(tx), tx),
         adjustments,
+        load_aborted_writes,
     )
 
 

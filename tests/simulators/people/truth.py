@@ -13,6 +13,8 @@ from typing import Final, NamedTuple
 
 SELLERS: Final = {"Main": "Marie", "Garden": "Marie", "Truck": "Ben", "Foyer": ""}
 """The trader of each bar; the organiser runs the last. A register that is in no bar has a trader of its own name."""
+FIRST_MANAGER: Final = "Manager A"
+"""The one that may be revoked."""
 
 
 class Violation(NamedTuple):
@@ -328,11 +330,15 @@ class Truth:
         """The bar of each device, or its register's name if it is in none."""
         self.reports: dict[int, int] = {}
         """The moment at which each wristband was reported lost, by the time that the help desk's page shows."""
-        self.is_manager_revoked = False
+        self.manager_revoked_at: int | None = None
         self.cutoffs: dict[str, int] = {}
         """The last moment of each revoked device that the manager trusts."""
         self.last_readings: dict[str, int] = {}
         """Likewise for what each has read. A cutoff that names an entry also excludes the readings since that entry."""
+
+    @property
+    def is_manager_revoked(self) -> bool:
+        return self.manager_revoked_at is not None
 
     def add(self, guest: Guest, flow: Flow, place: str, cents: int, amount: int | None = None) -> Deal:
         """Record a deal that is complete."""

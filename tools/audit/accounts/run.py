@@ -49,12 +49,14 @@ from signed_logs import (
     Device,
     Entry,
     Log,
+    Record,
     Tap,
     find_trusted,
     is_signed,
     matches,
     parse,
     parse_certificate,
+    parse_record,
     parse_tap,
     parse_valid,
     read_logs,
@@ -63,7 +65,7 @@ from signed_logs import (
 )
 from ticket_audit import TICKET_ACK, TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT
 
-CATALOGUE, TAP, ABORT, REIMBURSEMENT = 9, 16, 17, 21
+CATALOGUE, TAP, ABORT, REIMBURSEMENT, ABORTED_WRITE = 9, 16, 17, 21, 84
 SALE_ENTRY, TILL, SUPPLEMENT, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT = 23, 24, 26, 30, 38, 39
 ADJUSTMENT = 35
 LATEST_RULES = 8
@@ -127,6 +129,11 @@ def parse_abort(entry: Entry, _: Log) -> Any:
     return parse(entry.body, ABORT_BODY)
 
 
+def parse_aborted_write(entry: Entry, _: Log) -> Record:
+    record, _change = parse(entry.body, (42, int))
+    return parse_record(record)
+
+
 def parse_reimbursement(entry: Entry, log: Log) -> Reimbursement:
     require("till" in log.device.roles)
     return Reimbursement(*parse(entry.body, REIMBURSEMENT_BODY))
@@ -161,6 +168,10 @@ class Aborts:
                 self.entry_ids.add(entry.id)
                 self.by_tap[log.device.key, tap_id].append((entry, log))
                 self.by_record[written].append(log.device.key)
+        self.writes = defaultdict[bytes, list[Record]](list)
+        for (entry, log), record in parse_valid(parse_aborted_write, select_entries(logs, MONEY, ABORTED_WRITE)):
+            if entry.id in trusted and log.device.key in self.by_record[record.hash]:
+                self.writes[record.wristband].append(record)
 
     def is_aborted(self, entry: Entry, log: Log, tap_id: bytes) -> bool:
         """Return True if the same device aborted this tap after writing `entry`."""
@@ -530,7 +541,10 @@ def has_gap(wristband: bytes, taps: list[Tap], aborts: Aborts, fills: list[adjus
     """Return True if a tap read a record of this wristband that no known tap, reissue, abort or fill explains."""
     written = {tap.written.hash for tap in taps if tap.written.wristband == wristband}
     replaced = {tap.replaces for tap in taps if tap.replaces and tap.replaces.wristband == wristband}
-    filled = {one.subject for one in fills if one.gap}
+    reached = {bytes(8), *written, *(one.subject for one in fills if one.gap)}
+    for record in sorted(aborts.writes[wristband], key=history_audit.seq):
+        if any(map(record.follows, reached)):
+            reached.add(record.hash)
     after_reissue = {
         old.data[:17] + bytes(8) + old.data[25:34] + old.hash[: 8 if old.data[0] == 1 else 4].ljust(8, b"\0")
         for old in replaced
@@ -539,7 +553,7 @@ def has_gap(wristband: bytes, taps: list[Tap], aborts: Aborts, fills: list[adjus
         is_aborted = any(map(record.is_written_by, aborts.by_record[record.hash]))
         is_known = record.hash in written or record.data in after_reissue
         is_known |= any(one.covers(record.hash[:16], history_audit.seq(record)) for one in fills)
-        if not is_known and not (is_aborted and any(map(record.follows, {bytes(8), *written, *filled}))):
+        if not is_known and not (is_aborted and any(map(record.follows, reached))):
             return True
     return False
 

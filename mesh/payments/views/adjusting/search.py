@@ -104,8 +104,10 @@ class TapSearch:
             yield replace(repeat, draft=superseding(account, repeat.draft))
         if torn and (within := self._find_torn_write(gaps, torn)):
             gaps = [_without_credit(gap, torn.tap.amount_minor) if gap is within else gap for gap in gaps]
-        shortfall_minor = _chip_shortfall_minor(account)
-        for gap, sync_minor in _drop_aborts_and_balance_syncs(gaps, shortfall_minor, is_credited=self._credits_syncs):
+        remaining = _drop_aborts_and_balance_syncs(
+            gaps, _chip_shortfall_minor(account), is_credited=self._credits_syncs
+        )
+        for gap, sync_minor, shortfall_minor in remaining:
             if gap.is_untrusted:
                 continue  # It has an entry, from which it is drafted below.
             is_revised = with_posted and gap.record.hash in posted
@@ -303,8 +305,8 @@ def _chip_shortfall_minor(account: WristbandAccount) -> int:
 
 def _drop_aborts_and_balance_syncs(
     gaps: Iterable[HistoryGap], shortfall_minor: int, *, is_credited: bool
-) -> Iterator[tuple[HistoryGap, int]]:
-    """Yield the gaps without cancelled taps, each with its credit if that may be a balance sync.
+) -> Iterator[tuple[HistoryGap, int, int]]:
+    """Yield the gaps without cancelled taps, each with any possible balance sync and the shortfall after it.
 
     A balance sync raises the chip to its account, and moves no money. A top-up of that amount leaves the same record,
     so the guest is credited, and the venue risks that amount (spec/adjustments.md, "What the office drafts"). Earlier
@@ -324,9 +326,9 @@ def _drop_aborts_and_balance_syncs(
         on_copies_minor = cancelled_debits_by_seq[gap.extent.last_seq]
         if _may_sync_balance(gap, shortfall_minor - on_copies_minor):
             sync_minor, shortfall_minor = shortfall_minor - on_copies_minor, 0
-            yield _without_credit(gap, 0 if is_credited else sync_minor), sync_minor
+            yield _without_credit(gap, 0 if is_credited else sync_minor), sync_minor, 0
         else:
-            yield gap, 0
+            yield gap, 0, shortfall_minor - on_copies_minor
 
 
 def _may_sync_balance(gap: HistoryGap, shortfall_minor: int) -> bool:

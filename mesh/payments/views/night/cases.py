@@ -1,7 +1,7 @@
 """The double spends of the night report, with a problem for each case that needs a decision."""
 
 from collections.abc import Callable, Iterable
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
@@ -57,8 +57,9 @@ class HeldCases:
     def has_gaps(self, card: bytes) -> bool:
         account = self.account(card)
         transactions = (*account.counted, *account.uncounted)
+        aborted = partial(self._cards.aborted_writes, card)
         try:
-            return has_gaps(transactions, self._cards.given_up_by, self._record_consumed, account.adjustments)
+            return has_gaps(transactions, self._cards.given_up_by, self._record_consumed, account.adjustments, aborted)
         except _EntryNotStored:
             return True
 

@@ -1,12 +1,14 @@
 """The readers and tills whose last entries may never arrive."""
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Lane
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.clock_reports import ClockReports
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
@@ -24,7 +26,7 @@ def lost_devices(holdings: Holdings) -> list[LostDevice]:
     views = holdings.views
     nights = find_nights(views)
     given_up = lost_serials(views, nights).union(_not_closed_since_write_off(views))
-    serials = {serial for serial in given_up if not _is_back_and_closed(views, nights, serial)}
+    serials = {serial for serial in given_up if not _is_back_and_closed(holdings, nights, serial)}
     lost = []
     for device in sorted(views.devices.all(), key=lambda device: (device.name, device.serial)):
         if device.serial in serials and device.roles & SELLING:
@@ -40,11 +42,12 @@ def _not_closed_since_write_off(views: DeviceViews) -> Iterator[int]:
             yield body.serial
 
 
-def _is_back_and_closed(views: DeviceViews, nights: Sequence[Night], serial: int) -> bool:
+def _is_back_and_closed(holdings: Holdings, nights: Sequence[Night], serial: int) -> bool:
     """Return True if it has started since it was given up, and has itself closed all that it is known to have sold.
 
     A device that had closed before it went missing signs no further close, so `lost_serials` never finds it.
     """
+    views = holdings.views
     sign_offs = (entry for entry in views.closes.sign_offs() if entry.body.serial == serial)
     write_offs = [entry for entry in sign_offs if entry.body.type is SignOffType.LOST]
     if not write_offs or serial in views.trust.revocations:
@@ -53,7 +56,12 @@ def _is_back_and_closed(views: DeviceViews, nights: Sequence[Night], serial: int
     # A fast clock may date a known start later, and a courier may bring an earlier start late.
     new_logs = (log_id for log_id in views.closes.logs(serial) if log_id not in write_off.body.heads)
     geneses = (views.closes.geneses[log_id] for log_id in new_logs)
-    has_started_since = any(genesis.lane is Lane.CONTROL and genesis.time_ms > write_off.time_ms for genesis in geneses)
+    starts = (genesis for genesis in geneses if genesis.lane is Lane.CONTROL)
+    # A board without a battery clock has stood still while it was missing.
+    behind_ms = partial(ClockReports(holdings).behind_ms, has_restarted=True)
+    has_started_since = any(
+        start.time_ms + behind_ms(start.certificate, start.time_ms) > write_off.time_ms for start in starts
+    )
     parts = [part for night in nights if (part := night.part_of(serial)) is not None]
     close = parts[-1].close if parts else None
     return has_started_since and close is not None and not close.by_manager

@@ -2,7 +2,7 @@
 
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -133,7 +133,11 @@ def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindin
             findings.replaced.append(card)
         is_overdrawn = account.balance_minor < 0
         is_waiting = is_overdrawn and has_gaps(
-            transactions, views.cards.given_up_by, reader.record_consumed, account.adjustments
+            transactions,
+            views.cards.given_up_by,
+            reader.record_consumed,
+            account.adjustments,
+            partial(views.cards.aborted_writes, card),
         )
         for loss in explain_losses(account, in_suspense, reader.is_revoked, has_gaps=is_waiting):
             devices = tuple(holdings.geneses[log_ids[log]].certificate for log in loss.logs)

@@ -5,12 +5,13 @@ A record is accounted for if
 
 * a stored tap wrote it, whether or not that tap is valid;
 * an adjustment fills its gap;
-* its writer aborted the tap although the write had succeeded, and the previous record is known; or
+* its writer aborted the tap although the write had succeeded, and the previous record is accounted for; or
 * it is the virtual record left by an earlier reissue (:func:`record_after_reissue`).
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 
+from mesh.payments.entries.aborted_write import AbortedWrite
 from mesh.payments.entries.tap_body import TapBody
 from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import (
@@ -29,7 +30,8 @@ def has_gaps(
     facts: Iterable[Transaction],
     given_up_by: Callable[[bytes], Collection[bytes]],
     record_read: Callable[[Transaction], bytes],
-    adjustments: Iterable[SignedAdjustment] = (),
+    adjustments: Iterable[SignedAdjustment],
+    aborted_writes: Callable[[], Iterable[AbortedWrite]],
 ) -> bool:
     """Return True if a transaction consumed a record that is not accounted for.
 
@@ -38,6 +40,7 @@ def has_gaps(
         given_up_by: Maps a record's hash prefix to the log keys of the devices whose aborts name it.
         record_read: Loads the record that a transaction consumed (:func:`record_consumed`). Called only when needed.
         adjustments: The wristband's adjustments in effect.
+        aborted_writes: Loads the wristband's trusted aborted writes. Called only when needed.
     """
     facts = list(facts)
     fills = [signed.body for signed in adjustments if signed.body.gap is not None]
@@ -46,8 +49,9 @@ def has_gaps(
     def is_accounted_for(txn: Transaction) -> bool:
         if any(fill.covers(txn.consumed, decode_record(record_read(txn)).seq) for fill in fills):
             return True
-        aborting_keys = given_up_by(txn.consumed)
-        return bool(aborting_keys) and _is_aborted_write(record_read(txn), aborting_keys, known)
+        if not any(is_writer(record_read(txn), key_id(log_key)) for log_key in given_up_by(txn.consumed)):
+            return False
+        return _continues(record_read(txn), _with_aborted_writes(known, aborted_writes()))
 
     return not all(map(is_accounted_for, missing_records(facts, record_read).values()))
 
@@ -76,8 +80,15 @@ def record_consumed(tap: TapBody, fact: Transaction) -> bytes:
     return tap.about if fact.operation == MOVED_AWAY else tap.witness[:RECORD_BYTES]
 
 
-def _is_aborted_write(record: bytes, aborting_keys: Iterable[bytes], known: Iterable[bytes]) -> bool:
-    if not any(is_writer(record, key_id(log_key)) for log_key in aborting_keys):
-        return False
+def _with_aborted_writes(known: Iterable[bytes], writes: Iterable[AbortedWrite]) -> set[bytes]:
+    """Add the aborted writes that continue the known records. A wristband may be pulled away several times in a row."""
+    reached = set(known)
+    for write in sorted(writes, key=lambda write: decode_record(write.record).seq):
+        if _continues(write.record, reached):
+            reached.add(record_hash(write.record)[:HASH_PREFIX_BYTES])
+    return reached
+
+
+def _continues(record: bytes, known: Iterable[bytes]) -> bool:
     fields = decode_record(record)
     return fields.seq == 1 or any(is_parent(fields.parent, written) for written in known if written != BLANK)

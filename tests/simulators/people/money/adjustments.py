@@ -322,13 +322,14 @@ def _vouch_for_moves(festival: Festival, doubted: list[Deal]) -> None:
 
 
 def _count_mixed_taps(festival: Festival, real: list[Deal], draft: Callable[..., AdjustmentPlan]) -> CountAs:
-    """Choose the option whose preview has the true sales. As cash, a purchase of the whole balance is a payout."""
+    """Choose the preview that is nearest to the true sales. As cash, a purchase of the whole balance is a payout."""
     sold = -total(deal for deal in real if deal.flow is Flow.GOODS)
+    errors = {}
     for count_as in (CountAs.CASH, CountAs.SALES, CountAs.DEPOSITS):
         with suppress(LocalError):
-            if sum(body.sales_minor for body in draft(festival.office, count_as=count_as).adjustments) == sold:
-                return count_as
-    return CountAs.CASH
+            previewed = sum(body.sales_minor for body in draft(festival.office, count_as=count_as).adjustments)
+            errors[count_as] = abs(previewed - sold)
+    return min(errors, key=errors.__getitem__, default=CountAs.CASH)
 
 
 def _accept(

@@ -39,7 +39,7 @@ from tests.simulators.people.money.excuses import Excuse, Margin
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import Tolerance
 from tests.simulators.people.money.verdict import Lacking
-from tests.simulators.people.truth import SELLERS, Bounds, Deal, Flow, Guest, Wristband, euros, total
+from tests.simulators.people.truth import FIRST_MANAGER, SELLERS, Bounds, Deal, Flow, Guest, Wristband, euros, total
 from tests.simulators.people.venue import PER_TAP_CAP, Layout
 
 _BLOCKED: Final = {DeclineReason.HELD, DeclineReason.COPY, DeclineReason.OLDER_STATE}
@@ -300,7 +300,10 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest) -> None:
     doubted = (one for one in guest.of(Flow.GOODS) if one.place in festival.truth.cutoffs)
     on_copies = sum(one.risk for one in doubted if one.wristband and one.wristband.is_copied)
     blind = Excuse.UNFORESEEABLE.up_to(
-        guest.unforeseeable(guest.deals) + on_copies + shop.refunded_blindly(festival, guest)
+        guest.unforeseeable(guest.deals)
+        + on_copies
+        + _bought_after_doubted_transfer(festival, guest)
+        + shop.refunded_blindly(festival, guest)
     )
     told = f"the venue lost {euros(loss)} on {guest.name}'s money, and granted {euros(granted)}"
     festival.require_at_most(loss - granted, excused + blind, Assertion.PAID_ONCE, guest.name, told)
@@ -311,6 +314,16 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest) -> None:
         bound += ticket_exposure(festival.office.views).per_ticket_minor
         message = f"{told}; the exposure is {euros(bound)}"
         festival.require_at_most(loss - granted - bound, excused, Assertion.LOSS_BOUNDED, guest.name, message)
+
+
+def _bought_after_doubted_transfer(festival: Festival, guest: Guest) -> int:
+    """No register can tell a revoked manager's real transfer from a thief's, which must not empty the wristband."""
+    revoked_at = festival.truth.manager_revoked_at
+    if revoked_at is None:
+        return 0
+    doubted = (deal for deal in guest.of(Flow.BANK) if deal.place.startswith(FIRST_MANAGER))
+    purchases = (deal for deal in guest.of(Flow.GOODS) if deal.cents < 0 and revoked_at in deal.knew)
+    return min(-total(doubted), -total(purchases))
 
 
 def _check_paid_once(festival: Festival, tolerance: Tolerance, guest: Guest, forgiven: int) -> None:

@@ -29,7 +29,7 @@ from tests.simulators.people.money import adjustments, statements
 from tests.simulators.people.money.desk import Crash, Desk
 from tests.simulators.people.money.festival import ACTIONS, TODAY, Festival, Release, action
 from tests.simulators.people.money.steps import Step, pick
-from tests.simulators.people.truth import Flow, Guest, Wristband
+from tests.simulators.people.truth import FIRST_MANAGER, Flow, Guest, Wristband
 from tests.support.bank_statements import single, statement
 
 _COMMITMENTS: Final = Commitments(bytes(32))
@@ -160,10 +160,10 @@ def restore_desk(festival: Festival, step: Step) -> None:
 @action
 def revoke_manager(festival: Festival, step: Step) -> None:
     """Revoke the first manager, with a cutoff that excludes all of its entries."""
-    enrolled, venue = festival.venue.enrolled["Manager A"], festival.venue
+    enrolled, venue = festival.venue.enrolled[FIRST_MANAGER], festival.venue
     if enrolled.certificate.serial not in venue.office.trust.revocations:
         festival.story.append("Office runs 'venue revoke \"Manager A\" --cut none --exclude-payouts'")
-        festival.truth.is_manager_revoked = True
+        festival.truth.manager_revoked_at = venue.knowledge.add(venue.office.name)
         venue.publish(Kind.REVOCATION, enrolled.venue.revoke(enrolled, {}))
         venue.sync()
 
