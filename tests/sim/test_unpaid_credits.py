@@ -37,6 +37,12 @@ PAIRS = {
         "top_up top_up=20#4!bc partition@B top_up@B=20 buy@B=2 buy@B=2",
         44,
     ),
+    "own torn write": ("top_up top_up@B=20#4!ac partition@B", "top_up top_up@B=20#4!bc partition@B top_up@B=20", 48),
+    "own torn write among several": (
+        "top_up top_up@B=20#4!ac partition@B top_up@B=5 buy@B=2",
+        "top_up top_up@B=20#4!bc partition@B top_up@B=25 buy@B=2",
+        51,
+    ),
 }
 
 
@@ -105,6 +111,10 @@ def test_no_guest_or_trader_lacks_anything(story, manager):
         "top_up=100 copy top_up=30#4!ac thief.buy=50 top_up=50",
         "top_up copy top_up=5#13!ac thief.buy buy next_night",
         "top_up top_up=30#28!bc make_good@B partition top_up=50 lose buy@B",
+        "top_up top_up=30#28!bc make_good@B partition top_up=30 lose buy@B",
+        "top_up top_up=30#28!bc make_good@B partition top_up=50 buy buy lose buy@B",
+        "top_up top_up=30#28!bc partition top_up=20 buy lose buy@B",
+        "top_up top_up=30#28!bc partition lose",
         "top_up=50 top_up@B=20#2!ac partition@B lose@B buy write_off confirm_outcomes find",
         "top_up=50 buy@C=5!ac buy lose@C write_off find",
     ],
@@ -116,6 +126,10 @@ def test_no_guest_or_trader_lacks_anything(story, manager):
         "forgotten",
         "forgotten in an earlier night",
         "completed before a lost top-up",
+        "completed before an equal one",
+        "completed before several writes",
+        "kept before several writes",
+        "kept at a lost till",
         "top-up was not repeated",
         "nor was the sale",
     ],
@@ -247,6 +261,17 @@ def test_lost_tills_void_has_two_histories():
             assert (posted_for_gaps(festival), payable(festival)) == ((10, 10), 50)
         for manager in (" hurried", ""):
             assert close(story + manager).excused.get(Excuse.UNKNOWN_OPERATION, 0) == excused
+    assert evidence[0] == evidence[1]
+
+
+def test_lost_tills_torn_top_up_has_two_histories():
+    """The torn write reached the chip, or it did not and the guest paid again. The guest lacks nothing either way."""
+    evidence = []
+    for taps, excused in zip(PAIRS["own torn write"][:2], ({Excuse.UNKNOWN_OPERATION: 20_00}, {}), strict=True):
+        with after(story := f"{taps} lose@B buy@C=2") as festival:
+            confirm_and_count(festival)
+            evidence.append(known_records(festival))
+        assert close(f"{story} hurried").excused == excused
     assert evidence[0] == evidence[1]
 
 

@@ -76,7 +76,7 @@ class Rules:
     pays_repeated_sales: bool = _since(8)
     keeps_taps_beside_reissues: bool = _since(8)
     charges_cancelled_credits: bool = _since(8)
-    pairs_torn_writes: bool = _since(8)
+    keeps_torn_top_ups: bool = _since(8)
 
     @property
     def is_initial(self) -> bool:

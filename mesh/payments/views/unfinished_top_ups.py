@@ -22,7 +22,7 @@ from mesh.payments.views.stand_ins import is_stand_in
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.account import WristbandAccount
-from mesh.payments.views.wristbands.adjustments import is_offset, posts_top_up_of
+from mesh.payments.views.wristbands.adjustments import is_offset, posts_credit_of
 from mesh.payments.views.wristbands.late_purchases import ancestry
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
@@ -218,7 +218,7 @@ def _is_finished(tickets: TicketsView, tap: UnfinishedTap) -> bool:
 
 def _is_posted_with_gap(account: WristbandAccount, top_up: UnfinishedTopUp, body: ManagerAdjustment) -> bool:
     """Return True if an adjustment fills a gap whose records show such a credit at that register."""
-    if not top_up.is_refund:
-        return posts_top_up_of(account, body, top_up.serial, top_up.tap.tap_id, top_up.tap.amount_minor)
-    fills_gap = body.gap not in {None, UNFINISHED_TOP_UP} and body.subject not in dict(account.torn_writes)
-    return fills_gap and body.serial == top_up.serial and body.wristband_minor > 0
+    if body.top_ups_minor > 0 and (not top_up.is_refund or rules_of(account.rules).keeps_torn_top_ups):
+        return posts_credit_of(account, body, top_up.serial, top_up.tap.amount_minor, is_refund=top_up.is_refund)
+    fills_gap = body.gap not in {None, UNFINISHED_TOP_UP}
+    return top_up.is_refund and fills_gap and body.serial == top_up.serial and body.wristband_minor > 0

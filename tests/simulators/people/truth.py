@@ -126,6 +126,8 @@ class Deal:
     """The write before it on the same chip."""
     seen: list[int] = field(default_factory=list)
     """The moments at which honest readers read its result, or a later one."""
+    kept_at: int | None = None
+    """When staff answered that they kept the money for this torn top-up, which its till then logs."""
     is_disputed: bool = False
     is_after_report: bool = False
     """True if the office knew of it at a closing, when the wristband had been reported lost before it."""
@@ -393,11 +395,15 @@ class Truth:
             is_known = any(self.knowledge.knows(office, moment) for moment in deal.seen)
             return (is_proof and is_known) or self.has_trusted_reading(deal, office)
 
+        def is_logged_as_kept(deal: Deal) -> bool:
+            is_known = deal.kept_at is not None and self.knowledge.knows(office, deal.kept_at)
+            return is_known and deal.place not in self.cutoffs
+
         return [
             deal
             for deal in deals
             if deal.flow not in {Flow.SHOP, Flow.BANK, Flow.BY_HAND, Flow.RETRACTION, Flow.SHORTAGE}
             if deal.flow is Flow.FORGERY
             or deal.is_guessed
-            or (is_lost(deal) and (deal.is_cancelled or not is_seen(deal)))
+            or (is_lost(deal) and (deal.is_cancelled or not (is_seen(deal) or is_logged_as_kept(deal))))
         ]

@@ -120,32 +120,24 @@ def in_effect(
         has_left_suspense = one.reason == UNTRUSTED_TAP and (one.wristband, one.subject) not in suspense
         if not (has_arrived or is_aborted or has_left_suspense):
             standing.append(one)
-    top_ups = sorted((one for one in standing if one.gap and one.top_ups > 0), key=lambda one: one.subject)
-    tills = set()
-    for gap in (one for one in top_ups if not is_unfinished(one)):
-        torn = (one for one in top_ups if is_unfinished(one) and one in standing)
-        same = [one for one in torn if (one.serial, one.night, one.top_ups) == (gap.serial, gap.night, gap.top_ups)]
-        at_till = [one for one in top_ups if is_unfinished(one) and one.serial == gap.serial]
-        if rules < 8 or gap.gap[0] != gap.gap[1]:
-            tills.add(gap.serial)
-        elif same:
-            standing.remove(same[0])  # One write is one payment.
-        elif gap.top_ups == sum(one.top_ups for one in at_till):
-            standing = [one for one in standing if one not in at_till]
-        else:
-            equal = (one for one in standing if is_unfinished(one) and one.serial == gap.serial)
-            displaced = [one for one in equal if one.balance == gap.top_ups and not (one.serial is None and one.sales)]
-            standing = [one for one in standing if one not in displaced]
+    gaps = [one for one in standing if one.gap and not is_unfinished(one) and one.top_ups > 0]
     standing = [
         one
         for one in standing
         if not (one.gap and any(other is not one and other.covers(one.subject, one.gap[1]) for other in standing))
-        and not (is_unfinished(one) and one.serial in tills and (one.serial is not None or one.sales >= 0))
+        and not (is_unfinished(one) and any(displaces(gap, one, rules) for gap in gaps))
     ]
     # The second part of a torn void or refund counts only with the first, which names the tap.
     second = [one for one in standing if is_unfinished(one) and one.subject.startswith(b"\xffcups")]
     named = {one.subject[5:] for one in standing if is_unfinished(one) and one not in second}
     return [one for one in standing if one not in second or one.subject[5:] in named]
+
+
+def displaces(gap: Adjustment, torn: Adjustment, rules: int) -> bool:
+    if gap.serial != torn.serial or (torn.serial is None and torn.sales < 0):
+        return False
+    is_paid_at_till = torn.serial is not None and not torn.sales
+    return rules < 8 or (gap.top_ups == torn.balance and not is_paid_at_till)
 
 
 def is_unfinished(one: Adjustment) -> bool:

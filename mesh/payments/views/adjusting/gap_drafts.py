@@ -54,9 +54,9 @@ class GapDrafter:
     def draft_gap(self, gap: HistoryGap, credited_minor: int) -> Iterator[UnpostedTaps]:
         """Yield one or two drafts. `credited_minor` is what a manager has already credited for lost top-ups."""
         doubt = self._writers.find_doubt(gap)
-        forgotten = self._find_forgotten_top_up(gap) if doubt is Doubt.IN_SERVICE else None
-        if forgotten is not None:
-            doubt = None
+        if doubt is Doubt.IN_SERVICE and self._is_forgotten_top_up(gap):  # Its own adjustment has the amount.
+            yield UnpostedTaps(self._draft(gap, None), device=None, doubt=None, purchases_minor=0)
+            return
         device = self._writers.choose_device(gap, doubt)
         first_night = self._nights.of_gap(gap, device, may_reopen=self._rules.confirms_reopenings)
         last_night = self._nights.after_gap(gap)
@@ -77,9 +77,6 @@ class GapDrafter:
             draft = replace(part.draft, wristband_minor=part.draft.wristband_minor + forgiven_minor)
             if is_ticket and draft.top_ups_minor:
                 draft = replace(draft, serial=None)  # The ticket shop took that money, and no till did.
-            if forgotten is not None:  # This takes that credit's place, so its money stays where it was taken.
-                draft = replace(draft, night=forgotten.night, trader=forgotten.trader)
-                first_night = last_night = forgotten.night
             yield replace(
                 part,
                 draft=draft,
@@ -91,14 +88,14 @@ class GapDrafter:
                 cancelled_minor=forgiven_minor,
             )
 
-    def _find_forgotten_top_up(self, gap: HistoryGap) -> ManagerAdjustment | None:
-        """Return the credit of a torn top-up whose write is this gap, because its till forgot it once credited."""
+    def _is_forgotten_top_up(self, gap: HistoryGap) -> bool:
+        """Return True if this gap is the write of a torn top-up, which its till forgot once it was credited."""
         for credit, *_position in self._views.cards.account(gap.card).adjustments if gap.writes == 1 else ():
             till = self._torn_tills.get(credit.subject)
             is_same = till in gap.witness.writers and credit.wristband_minor == gap.change_minor != 0
             if till is not None and is_same and self._writers.is_finished(till.serial):
-                return credit
-        return None
+                return True
+        return False
 
     def is_torn_top_up_within(self, gap: HistoryGap, amount_minor: int) -> bool:
         """Return True if a torn top-up of this amount is among a gap's credits, since no till's entries are missing."""
@@ -176,8 +173,7 @@ class GapDrafter:
         torn = self._torn_top_ups.get(gap.card)
         if torn is None:
             return self._count_as is CountAs.TICKET
-        # A torn top-up yields only to a gap with the same till, or with none if it is a ticket's
-        # (spec/money.md, "Adjustments").
+        # A torn load yields only to a gap that names no till (spec/money.md, "Adjustments").
         return torn.is_ticket and self._count_as in {None, CountAs.TICKET}
 
     def _split(self, gap: HistoryGap, device: DeviceCertificate | None, credited_minor: int) -> GapSplit:

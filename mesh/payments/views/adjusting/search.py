@@ -338,8 +338,8 @@ def _may_sync_balance(gap: HistoryGap, shortfall_minor: int) -> bool:
 
 
 def _maybe_unpaid_minor(draft: ManagerAdjustment, sync_minor: int, torn: UnfinishedTopUp | None) -> int:
-    """Return the part of a gap's top-ups that may be a balance sync, or the write or sync of another till's top-up."""
-    torn_minor = torn.tap.amount_minor if torn and torn.serial != draft.serial else 0
+    """Return the part of a gap's top-ups that may be a balance sync, or the write or sync of a torn top-up."""
+    torn_minor = torn.tap.amount_minor if torn else 0
     return next((minor for minor in (sync_minor, torn_minor) if 0 < minor <= draft.top_ups_minor), 0)
 
 

@@ -186,8 +186,6 @@ class WristbandAccount:
     """The adjustments in effect (:mod:`.views.wristbands.adjustments`), already included in the balance."""
     carried: tuple[CarryOver, ...] = ()
     """The amounts carried over from and to other wristbands, already included in the balance."""
-    torn_writes: tuple[tuple[bytes, bytes], ...] = ()
-    """The subjects of the posted gaps of one write, each with the tap id of an unfinished top-up that it posts."""
 
     @property
     def history(self) -> tuple[Transaction, ...]:

@@ -4,15 +4,14 @@
   post one gap once.
 * One that fills a gap lapses when any tap within that gap arrives, trusted or not, or when its only write turns out to
   be aborted. What remains of the gap is open again. It also yields to one whose longer gap contains its own.
-* One for an unfinished top-up lapses when the till commits or aborts that tap, and yields to a gap with its top-ups.
-  One write is one payment, so a gap that is the write of one such top-up leaves the others alone.
+* One for an unfinished top-up lapses when the till commits or aborts that tap. It counts beside that till's gaps,
+  because a second payment leaves the same record as the torn write. Only the till's count can tell.
 * One that settles an untrusted tap lapses when that tap leaves suspense.
 * The venue bears the debit of either if a till or a manager decides that the taps were not the guest's.
 * A refund counts as far as its purchase allows (:mod:`.views.wristbands.refunds`).
 """
 
 import hashlib
-from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
@@ -65,8 +64,6 @@ def apply_adjustments(
         return any(body.covers(txn.written, read(txn).seq + 1) for txn in writes)
 
     current = [signed for signed in latest_adjustments(adjustments) if not has_lapsed(signed.body)]
-    if rules_of(account.rules).pairs_torn_writes:
-        account = replace(account, torn_writes=_pair_torn_writes(signed.body for signed in current))
     effective = tuple(one for one in current if not any(_contains(account, outer.body, one.body) for outer in current))
     effective = limit_refunds(account, _without_lapsed_deposits(effective))
     balance_minor = account.balance_minor + _net_minor(effective)
@@ -85,47 +82,28 @@ def _without_lapsed_deposits(effective: Collection[SignedAdjustment]) -> list[Si
     return [signed for signed in effective if signed.body not in unfinished or signed.body.shared_subject in named]
 
 
-def _pair_torn_writes(bodies: Iterable[ManagerAdjustment]) -> tuple[tuple[bytes, bytes], ...]:
-    """Pair gaps of one write with unfinished top-ups of the same till, night and amount, one to one."""
-    top_ups = sorted((body for body in bodies if body.top_ups_minor > 0), key=lambda body: body.subject)
-    unpaired = defaultdict[tuple[int | None, int, int], list[bytes]](list)
-    for body in top_ups:
-        if body.gap == UNFINISHED_TOP_UP:
-            unpaired[body.serial, body.night, body.top_ups_minor].append(body.subject)
-    pairs = []
-    for gap in filter(_is_one_write, top_ups):
-        at_till = [body for body in top_ups if body.gap == UNFINISHED_TOP_UP and body.serial == gap.serial]
-        if tap_ids := unpaired[gap.serial, gap.night, gap.top_ups_minor]:
-            pairs.append((gap.subject, tap_ids.pop(0)))
-        elif gap.top_ups_minor == sum(body.top_ups_minor for body in at_till):  # A balance sync of all of them.
-            pairs += ((gap.subject, body.subject) for body in at_till)
-    return tuple(pairs)
-
-
-def _is_one_write(body: ManagerAdjustment) -> bool:
-    return body.gap is not None and body.gap != UNFINISHED_TOP_UP and body.gap.first_seq == body.gap.last_seq
-
-
 def _contains(account: WristbandAccount, outer: ManagerAdjustment, inner: ManagerAdjustment) -> bool:
     """Return True if `outer` already posts the taps of `inner`, which must then not count as well."""
     if inner.gap is None:
         return False
     if inner.gap == UNFINISHED_TOP_UP:
         is_deposit = inner.serial is None and inner.sales_minor != 0
-        return not is_deposit and posts_top_up_of(account, outer, inner.serial, inner.subject, inner.wristband_minor)
+        return not is_deposit and posts_credit_of(
+            account, outer, inner.serial, inner.wristband_minor, is_refund=inner.sales_minor != 0
+        )
     return outer.subject != inner.subject and outer.covers(inner.subject, inner.gap.last_seq)
 
 
-def posts_top_up_of(
-    account: WristbandAccount, body: ManagerAdjustment, serial: int | None, tap_id: bytes, amount_minor: int
+def posts_credit_of(
+    account: WristbandAccount, body: ManagerAdjustment, serial: int | None, amount_minor: int, *, is_refund: bool
 ) -> bool:
-    """Return True if this fills a gap whose records show a top-up at that till, which may be that tap's."""
+    """Return True if this fills a gap whose top-ups are taken for an unfinished tap at that till, or a ticket's."""
     if body.gap in {None, UNFINISHED_TOP_UP} or body.serial != serial or body.top_ups_minor <= 0:
         return False
-    if not (rules_of(account.rules).pairs_torn_writes and _is_one_write(body)):
+    if not rules_of(account.rules).keeps_torn_top_ups:
         return True
-    paired = [torn for subject, torn in account.torn_writes if subject == body.subject]
-    return tap_id in paired if paired else body.top_ups_minor == amount_minor
+    # A guest can pay twice, but a sale is voided once, and a ticket is loaded once.
+    return (is_refund or serial is None) and body.top_ups_minor == amount_minor
 
 
 def credited_top_ups(account: WristbandAccount) -> dict[bytes, int]:

@@ -187,13 +187,14 @@ def deduct_use_of_replaced(festival: Festival, guest: Guest, old: Wristband) -> 
 
 
 def correct_torn_top_ups(festival: Festival, guest: Guest) -> None:
-    """Relieve a lost till of another till's unfinished top-up, whose write was posted with its own."""
-    enrolled = festival.venue.enrolled
+    """Relieve a lost till of an unfinished top-up that was credited, and whose write was posted with a gap too."""
+    enrolled, knowledge, office = festival.venue.enrolled, festival.venue.knowledge, festival.venue.office.name
     for body, *_ in list(festival.office.views.cards.adjustments(Reason.MISSING_TAPS)):
         writes = writes_of(body, guest.deals)
         own = [deal for deal in writes if enrolled[deal.place].certificate.serial == body.serial]
-        for deal in (deal for deal in writes if own and deal not in own and deal in festival.counters.credited):
-            if deal.flow is Flow.MONEY and 0 < deal.amount <= body.top_ups_minor and deal.moment is None:
+        for deal in (deal for deal in writes if own and deal in festival.counters.credited):
+            is_unfinished = not knowledge.knows(office, deal.moment)
+            if deal.flow is Flow.MONEY and 0 < deal.amount <= body.top_ups_minor and is_unfinished:
                 repay_till(festival, guest, own[0], deal.amount, guest.wristbands)
 
 

@@ -129,7 +129,7 @@ class Counters:
                     notes.append("kept" if answer == events.Served() else "not kept")
                     self.enter(station, answer)
                     if answer == events.Served() and top_up.credit is None:
-                        self.kept.add(self.deals[top_up.tap_id])
+                        self._note_kept(self.deals[top_up.tap_id])
         if (saved := station.checkout.machine.partial) is not None and saved.order.is_card_refund:
             station.enter(Pay(PaymentMethod.CARD))
         self.finish(station, person, chip, ", ".join([*notes, describe(screen)]))
@@ -144,7 +144,11 @@ class Counters:
         """The till insists on it before the next order, and the guest did pay."""
         while (top_up := station.checkout.machine.open_question) is not None and top_up.credit is None:
             self.enter(station, events.Served())
-            self.kept.add(self.deals[top_up.tap_id])
+            self._note_kept(self.deals[top_up.tap_id])
+
+    def _note_kept(self, deal: Deal) -> None:
+        self.kept.add(deal)
+        deal.kept_at = self._truth.knowledge.add(deal.place)
 
     def finish(self, station: Station, person: Person, chip: Chip, told: str) -> None:
         """Clear the screen. The reader then has time to note what it has read."""

@@ -408,9 +408,13 @@ class HurriedTolerance(Tolerance):
     def _torn_before_lost_taps(self, deals: Iterable[Deal]) -> list[Deal]:
         """Return the unfinished top-ups whose write a lost till may as well have made, for another payment."""
         has_lost_till = any(device.is_till for device in self._festival.missing)
-        torn = (deal for deal in deals if deal.flow is Flow.MONEY and deal.moment is None and deal.amount > 0)
-        elsewhere = (deal for deal in torn if has_lost_till and deal.place not in self._places)
-        return [deal for deal in elsewhere if sum(tap.follows(deal) for tap in self._lost) > 1]
+        top_ups = (deal for deal in deals if has_lost_till and deal.flow is Flow.MONEY and deal.amount > 0)
+        return list(filter(self._is_torn_within_gap, top_ups))
+
+    def _is_torn_within_gap(self, deal: Deal) -> bool:
+        if deal.place in self._places:
+            return deal in self._lost and deal in self._festival.counters.credited and bool(deal.states and deal.seen)
+        return deal.moment is None and sum(tap.follows(deal) for tap in self._lost) > 1
 
     def _is_missing(self, deal: Deal) -> bool:
         return deal in self._lost and super()._is_missing(deal)
