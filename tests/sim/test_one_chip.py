@@ -4,6 +4,7 @@ import pytest
 
 from mesh.office.closing.plan import plan_closing
 from tests.simulators.people.money import closing
+from tests.simulators.people.money.excuses import Excuse
 from tests.simulators.people.money.scenes import after
 from tests.simulators.people.money.search import parse_history, run_history
 
@@ -46,6 +47,7 @@ def test_top_up_on_a_copy_is_a_clone(story):
 
 REPLACED = "lose_wristband ask_at_till@B"
 TORN_OFFLINE = "top_up=50 copy partition@A top_up=50#4"
+CLONE_FIRST = "top_up=50 copy partition@A partition@C thief.buy@C=20 top_up=50#4"
 CHARGES = {
     "own payout beside a torn void": (
         "give_allowance return_cups buy@B void_sale@B!bcx pay_out lose_wristband refund_purchase ask_at_till",
@@ -59,6 +61,8 @@ CHARGES = {
         f"{TORN_OFFLINE}!ac check_balance@B partition@C thief.buy@C=20 {REPLACED}",
         20_00,
     ),
+    "clone before a torn top-up": (f"{CLONE_FIRST}!ac {REPLACED}", 20_00),
+    "clone before a lost write": (f"{CLONE_FIRST}!bc {REPLACED}", 20_00),
     # The next two leave the same entries.
     "own purchase after a lost write": (f"{TORN_OFFLINE}!bc buy@C=20 {REPLACED}", 0),
     "clone beside a torn top-up that nobody saw": (f"{TORN_OFFLINE}!ac thief.buy@C=20 {REPLACED}", 0),
@@ -77,3 +81,16 @@ def test_torn_credit_gets_no_own_spending_reimbursed(story, cost):
 def test_everyone_gets_the_right_amount(story):
     outcome = run_history(parse_history(f"{story} hurried"))
     assert not outcome.violations, f"\n{outcome}"
+
+
+def test_purchase_after_an_unread_torn_credit_has_two_histories():
+    """The write was lost and the guest buys, or it arrived and a clone buys. The manager can name the second."""
+    evidence = []
+    for story, _ in list(CHARGES.values())[-2:]:
+        with after(story) as event:
+            closing.gather(event)
+            cards = event.office.views.cards
+            evidence.append([(cards.taps(card), cards.sightings.records(card)) for card in sorted(cards.cards())])
+    assert evidence[0] == evidence[1]
+    outcome = run_history(parse_history(story))
+    assert not outcome.violations and Excuse.UNREIMBURSED_THEFT not in outcome.excused, f"\n{outcome}"

@@ -68,8 +68,15 @@ class HeldCases:
 
     def doubts(self, card: bytes) -> Doubts:
         misdated = find_misdated(self.holdings, self._times, card)
-        sighted = frozenset(record_hash(sealed)[:HASH_PREFIX_BYTES] for sealed in self._cards.sightings.records(card))
-        return misdated._replace(on_copies=find_hidden_forks(self._cards, card), sighted=sighted)
+        return misdated._replace(on_copies=find_hidden_forks(self._cards, card))
+
+    def sighted(self, card: bytes) -> frozenset[bytes]:
+        return frozenset(record_hash(sealed)[:HASH_PREFIX_BYTES] for sealed in self._cards.sightings.records(card))
+
+    def may_precede_tear(self, card: bytes, tap: Transaction, credit: Transaction) -> bool:
+        tear = self._times.stamp(card, credit)
+        is_logged = tear.time_ms < self._cards.time_ms(card, credit)
+        return is_logged and self._times.may_follow(tear, self._times.stamp(card, tap))
 
     def is_replaced_by_override(self, card: bytes) -> bool:
         return is_replaced_by_override(self._cards, card, self._unapproved)

@@ -22,7 +22,7 @@ from mesh.payments.views.wristbands.reissues import latest_review
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced, guests_cap_minor
 from mesh.payments.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_closure, draft_decision
-from mesh.payments.views.wristbands.torn_credits import find_chips, find_torn_credits
+from mesh.payments.views.wristbands.torn_credits import find_chips
 from mesh.payments.views.wristbands.use_after_block import UseAfterBlock
 
 
@@ -149,14 +149,12 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
         return min(reimbursable_minor(case.account, [tap for tap in taps if tap.written in own]) for own in histories)
 
     records = frozenset(record for branch in case.branches for record in branch.records)
-    torn = find_torn_credits(source, case)
-    copies = find_chips(case, torn)
-    if torn:
-        left_out |= {branch.first_record for branch in torn} - case.account.disputed
-        if len(copies) < 2:
-            # The only chip was the guest's until its replacement. Keeping its branch would keep a finder's taps too.
-            left_out |= records - finders - _finders_taps(source, case, replaced)
-            copies = torn
+    chips = find_chips(source, case)
+    left_out |= {branch.first_record for branch in chips.torn} - case.account.disputed
+    if chips.is_single:
+        # The only chip was the guest's until its replacement. Keeping its branch would keep a finder's taps too.
+        left_out |= records - finders - _finders_taps(source, case, replaced)
+    copies = chips.torn if chips.is_single else chips.shown
     kept = case.guest_branch or min(copies, key=lambda branch: (_may_be_torn(branch), bought_minor(branch)))
     with suppress(CannotResolve):
         credit = draft_decision(source, case, CaseAction.CREDIT, kept, config, records - left_out)

@@ -15,7 +15,7 @@ from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.other_hands import case_before
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced, guests_cap_minor, replacements, with_successors
-from mesh.payments.views.wristbands.torn_credits import find_chips, find_torn_credits
+from mesh.payments.views.wristbands.torn_credits import find_chips
 from mesh.payments.views.wristbands.use_after_block import UseAfterBlock, find_use_after_block
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
@@ -178,8 +178,7 @@ def _ask_about_clone(source: CaseSource, case: DoubleSpendCase) -> Question:
     }
     if not case.conflict.is_clone:  # There is only one chip, and so no cheapest history to choose.
         options[Choice.REIMBURSE] = _("Someone else's: reimburse it up to the cap")
-    torn = find_torn_credits(source, case)
-    if torn and len(find_chips(case, torn)) < 2:
+    if find_chips(source, case).is_single:
         options[Choice.REIMBURSE] = _REPLACEMENT_OPTIONS[Choice.BY_TIME]
     if case.is_refused:
         options = {Choice.GUEST: options[Choice.GUEST], **options}

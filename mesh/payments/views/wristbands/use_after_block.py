@@ -40,8 +40,6 @@ class Doubts(NamedTuple):
     """The records of the top-ups that follow them only by such a time. They offset nothing."""
     on_copies: frozenset[Transaction] = frozenset()
     """The taps that read a record which another chip is known to have overwritten."""
-    sighted: frozenset[bytes] = frozenset()
-    """The records that a register has logged as being on a chip, even if their taps have arrived since."""
     owners_purchases: frozenset[bytes] = frozenset()
     """The records of the taps that seem later than the block only because a torn top-up was committed after it."""
 
