@@ -13,6 +13,8 @@ from typing import Final, NamedTuple
 
 SELLERS: Final = {"Main": "Marie", "Garden": "Marie", "Truck": "Ben", "Foyer": ""}
 """The trader of each bar; the organiser runs the last. A register that is in no bar has a trader of its own name."""
+FIRST_MANAGER: Final = "Manager A"
+"""The one that may be revoked."""
 
 
 class Violation(NamedTuple):
@@ -124,6 +126,8 @@ class Deal:
     """The write before it on the same chip."""
     seen: list[int] = field(default_factory=list)
     """The moments at which honest readers read its result, or a later one."""
+    kept_at: int | None = None
+    """When staff answered that they kept the money for this torn top-up, which its till then logs."""
     is_disputed: bool = False
     is_after_report: bool = False
     """True if the office knew of it at a closing, when the wristband had been reported lost before it."""
@@ -328,11 +332,15 @@ class Truth:
         """The bar of each device, or its register's name if it is in none."""
         self.reports: dict[int, int] = {}
         """The moment at which each wristband was reported lost, by the time that the help desk's page shows."""
-        self.is_manager_revoked = False
+        self.manager_revoked_at: int | None = None
         self.cutoffs: dict[str, int] = {}
         """The last moment of each revoked device that the manager trusts."""
         self.last_readings: dict[str, int] = {}
         """Likewise for what each has read. A cutoff that names an entry also excludes the readings since that entry."""
+
+    @property
+    def is_manager_revoked(self) -> bool:
+        return self.manager_revoked_at is not None
 
     def add(self, guest: Guest, flow: Flow, place: str, cents: int, amount: int | None = None) -> Deal:
         """Record a deal that is complete."""
@@ -387,11 +395,15 @@ class Truth:
             is_known = any(self.knowledge.knows(office, moment) for moment in deal.seen)
             return (is_proof and is_known) or self.has_trusted_reading(deal, office)
 
+        def is_logged_as_kept(deal: Deal) -> bool:
+            is_known = deal.kept_at is not None and self.knowledge.knows(office, deal.kept_at)
+            return is_known and deal.place not in self.cutoffs
+
         return [
             deal
             for deal in deals
             if deal.flow not in {Flow.SHOP, Flow.BANK, Flow.BY_HAND, Flow.RETRACTION, Flow.SHORTAGE}
             if deal.flow is Flow.FORGERY
             or deal.is_guessed
-            or (is_lost(deal) and (deal.is_cancelled or not is_seen(deal)))
+            or (is_lost(deal) and (deal.is_cancelled or not (is_seen(deal) or is_logged_as_kept(deal))))
         ]

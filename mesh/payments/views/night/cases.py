@@ -1,7 +1,7 @@
 """The double spends of the night report, with a problem for each case that needs a decision."""
 
 from collections.abc import Callable, Iterable
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
@@ -57,8 +57,9 @@ class HeldCases:
     def has_gaps(self, card: bytes) -> bool:
         account = self.account(card)
         transactions = (*account.counted, *account.uncounted)
+        aborted = partial(self._cards.aborted_writes, card)
         try:
-            return has_gaps(transactions, self._cards.given_up_by, self._record_consumed, account.adjustments)
+            return has_gaps(transactions, self._cards.given_up_by, self._record_consumed, account.adjustments, aborted)
         except _EntryNotStored:
             return True
 
@@ -67,8 +68,15 @@ class HeldCases:
 
     def doubts(self, card: bytes) -> Doubts:
         misdated = find_misdated(self.holdings, self._times, card)
-        sighted = frozenset(record_hash(sealed)[:HASH_PREFIX_BYTES] for sealed in self._cards.sightings.records(card))
-        return misdated._replace(on_copies=find_hidden_forks(self._cards, card), sighted=sighted)
+        return misdated._replace(on_copies=find_hidden_forks(self._cards, card))
+
+    def sighted(self, card: bytes) -> frozenset[bytes]:
+        return frozenset(record_hash(sealed)[:HASH_PREFIX_BYTES] for sealed in self._cards.sightings.records(card))
+
+    def may_precede_tear(self, card: bytes, tap: Transaction, credit: Transaction) -> bool:
+        tear = self._times.stamp(card, credit)
+        is_logged = tear.time_ms < self._cards.time_ms(card, credit)
+        return is_logged and self._times.may_follow(tear, self._times.stamp(card, tap))
 
     def is_replaced_by_override(self, card: bytes) -> bool:
         return is_replaced_by_override(self._cards, card, self._unapproved)
