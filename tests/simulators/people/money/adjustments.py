@@ -187,13 +187,14 @@ def deduct_use_of_replaced(festival: Festival, guest: Guest, old: Wristband) -> 
 
 
 def correct_torn_top_ups(festival: Festival, guest: Guest) -> None:
-    """Relieve a lost till of another till's unfinished top-up, whose write was posted with its own."""
-    enrolled = festival.venue.enrolled
+    """Relieve a lost till of an unfinished top-up that was credited, and whose write was posted with a gap too."""
+    enrolled, knowledge, office = festival.venue.enrolled, festival.venue.knowledge, festival.venue.office.name
     for body, *_ in list(festival.office.views.cards.adjustments(Reason.MISSING_TAPS)):
         writes = writes_of(body, guest.deals)
         own = [deal for deal in writes if enrolled[deal.place].certificate.serial == body.serial]
-        for deal in (deal for deal in writes if own and deal not in own and deal in festival.counters.credited):
-            if deal.flow is Flow.MONEY and 0 < deal.amount <= body.top_ups_minor and deal.moment is None:
+        for deal in (deal for deal in writes if own and deal in festival.counters.credited):
+            is_unfinished = not knowledge.knows(office, deal.moment)
+            if deal.flow is Flow.MONEY and 0 < deal.amount <= body.top_ups_minor and is_unfinished:
                 repay_till(festival, guest, own[0], deal.amount, guest.wristbands)
 
 
@@ -322,13 +323,14 @@ def _vouch_for_moves(festival: Festival, doubted: list[Deal]) -> None:
 
 
 def _count_mixed_taps(festival: Festival, real: list[Deal], draft: Callable[..., AdjustmentPlan]) -> CountAs:
-    """Choose the option whose preview has the true sales. As cash, a purchase of the whole balance is a payout."""
+    """Choose the preview that is nearest to the true sales. As cash, a purchase of the whole balance is a payout."""
     sold = -total(deal for deal in real if deal.flow is Flow.GOODS)
+    errors = {}
     for count_as in (CountAs.CASH, CountAs.SALES, CountAs.DEPOSITS):
         with suppress(LocalError):
-            if sum(body.sales_minor for body in draft(festival.office, count_as=count_as).adjustments) == sold:
-                return count_as
-    return CountAs.CASH
+            previewed = sum(body.sales_minor for body in draft(festival.office, count_as=count_as).adjustments)
+            errors[count_as] = abs(previewed - sold)
+    return min(errors, key=errors.__getitem__, default=CountAs.CASH)
 
 
 def _accept(
