@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from mesh.core.chain import parse_genesis, split_batch, validate_batch
+from mesh.core.chain import PackedBatch, parse_genesis, split_batch, validate_batch
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
 from mesh.errors import LocalError, StorageError
@@ -334,6 +334,36 @@ def test_local_error_rolls_back_the_transaction(store):
     with store.transaction():
         store.put_intent(b"tap", b"body")
     assert store.intents() == [(b"tap", b"body")]
+
+
+class RecordingVfs(apsw.VFS):
+    """Records the names of the files that SQLite opens. A temporary file has none."""
+
+    def __init__(self):
+        super().__init__("recording", "")
+        self.names = []
+
+    def xOpen(self, name, flags):  # noqa: N802
+        self.names.append(name)
+        return super().xOpen(name, flags)
+
+
+def test_commit_to_many_logs_writes_no_temporary_file(open_store):
+    vfs = RecordingVfs()
+    store = open_store("replica.db", Durability.PROCESS, vfs="recording")
+    logs = [make_log(1, number=number) for number in range(40)]
+    for log in logs:
+        store_range(store, log, 0, 0)
+
+    def append(seqs):
+        with store.transaction():
+            for log in logs:
+                for seq in seqs:
+                    store.append_batch(PackedBatch(log.log_id, seq, seq, b"", bytes(32), b""), 0, verified=True)
+
+    append(range(1, 400))  # Each log now ends on an index page of its own.
+    append([400])
+    assert vfs.names and None not in vfs.names
 
 
 def test_duplicate_batch_is_a_storage_error(store):
