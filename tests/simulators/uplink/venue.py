@@ -104,7 +104,7 @@ class SimVenue:
         self._logs += 1
         log = LogWriter(self._bar, lane, number=self._logs, flags=_FLAGS)
         for _ in range(entries):
-            log.append(MARKER_KIND, bytes(entry_bytes))
+            log.append(MARKER_KIND, random.Random(log.head_id).randbytes(entry_bytes))  # Zeros would load no link.
         return log
 
     # -- Promises --------------------------------------------------------------------------------------------------

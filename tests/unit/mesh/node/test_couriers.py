@@ -5,6 +5,7 @@ import json
 import re
 import socket
 from contextlib import asynccontextmanager
+from random import Random
 from urllib.parse import urlsplit
 
 import pytest
@@ -139,7 +140,7 @@ async def test_revocation_overtakes_a_backlog(authority, serving, tmp_path, has_
         await Phone().visit(c.place, a.place)
         if has_fork_proof:
             await forge(a, tmp_path / "c", entry, b"forged")
-        await a.append_many(KIND, [bytes(200)] * 500)
+        await a.append_many(KIND, [Random(number).randbytes(260) for number in range(500)])
         await authority.revoke(LONG_NAME, a)
         phone = Phone(budget=100_000)
         await phone.visit(a.place)
