@@ -9,7 +9,8 @@ const hasUnsavedData = () => inMemory.size > 0 || element("#file").files.length 
 
 function isOlderThanPage(device) {
   const releaseOf = (version) => version.split("+")[0];
-  return releaseOf(device.page ?? "").localeCompare(releaseOf(document.documentElement.dataset.version), "en", { numeric: true }) < 0;
+  const current = releaseOf(document.documentElement.dataset.version);
+  return releaseOf(device.page ?? "").localeCompare(current, "en", { numeric: true }) < 0;
 }
 
 function offersUpdate(device) {
