@@ -107,6 +107,7 @@ EPISODES = {
     "lost_payout_after_a_cancelled_credit_is_a_named_guess": (
         "top_up pay_out copy top_up=50#6!ac thief.buy give_to_guest buy=2 partition pay_out lose top_up@B=30"
     ),
+    "torn_balance_sync_needs_no_correction": "top_up split_order@B=2#22!c ask_at_till#3!acrx",
     "till_is_found_with_a_stopped_clock": "stop_clock@B lose@B write_off find",
     "top_up_returned_after_a_cutoff": "top_up=50 partition top_up=50#2!ac buy@C=8 lose revoke find",
     "cancelled_sale_after_an_untrusted_one": "top_up=30 partition@B buy@B lose@B revoke buy@C!acr find top_up=90",

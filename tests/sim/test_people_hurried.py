@@ -23,6 +23,7 @@ FIRST_CLONE = "top_up=100 copy partition@C thief.buy@C=20 buy=5"
 ISSUED_AFRESH = "top_up=50 partition@B lose_wristband ask_at_till!dc next_night top_up@B"
 TORN = "top_up partition@B top_up=50!ac"
 WAIT = "Bob.check_balance@C " * 6
+REPLACED = "lose_wristband ask_at_till"
 REPLACED_AT_A_LOST_TILL = "partition@B lose_wristband ask_at_till@B lose@B buy"
 READ_BY_A_VOIDED_SALE = "top_up@B=30 partition buy lose buy lose_wristband ask_at_till void_sale"
 
@@ -116,6 +117,12 @@ STORIES = {
     "torn_replacement_is_no_part_of_a_longer_gap": f"{ISSUED_AFRESH} buy@B=2 buy@B=2 lose@B buy@C=2 commission:10",
     "lost_replacement_costs_at_most_the_cap": (
         f"{OWN_TILL} top_up=300 partition lose_wristband ask_at_till lose buy claim_every_number"
+    ),
+    "chain_of_replacements_at_a_lost_till_is_paid_once": (
+        f"{OWN_TILL} top_up=300 partition {REPLACED} {REPLACED} lose buy claim_every_number"
+    ),
+    "lost_replacement_of_a_replacement_leaves_no_claim_open": (
+        f"{OWN_TILL} top_up=300 {REPLACED} partition {REPLACED} lose buy claim_every_number"
     ),
     "finder_of_what_a_lost_till_replaced_costs_at_most_the_cap": f"top_up=100 {REPLACED_AT_A_LOST_TILL} spree",
     "rest_of_what_a_lost_till_replaced_is_not_paid_too": (

@@ -17,6 +17,7 @@ from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.statement import Contents
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.replacements import with_predecessors
 from tests.simulators.people.money import (
     adjustments,
     cases,
@@ -132,10 +133,11 @@ def _decide_cases_and_tickets(festival: Festival) -> None:
 
 def _correct_drawers(festival: Festival) -> None:
     """Correct the missing tills' mistyped top-ups, and the replacements and allowances posted as top-ups."""
+    missing = {device.name for device in festival.missing}
     for deal in [deal for deal in festival.mistyped if not festival.unprovable([deal])]:
         adjustments.correct_top_up(festival, deal)
     for guest in festival.truth.guests:
-        for deal in guest.of(Flow.MOVE):
+        for deal in (deal for deal in guest.of(Flow.MOVE) if deal.place in missing):
             is_lost = not festival.venue.knowledge.knows(festival.venue.office.name, deal.moment)
             if not is_lost or not deal.states or festival.unprovable([deal]):
                 continue
@@ -167,7 +169,7 @@ def _follow_up_claims(festival: Festival) -> None:
     # Only once there is a balance does the office ask whether the claim for a lost wristband is its owner's.
     for held in plan_run(festival.office, festival.claims).held:
         if ClaimHold.POSSIBLE_REPLACEMENT in held.reasons and treasurer.is_credited_anew(festival, held.wristband):
-            payouts.dismiss_claims(festival, held.wristband)
+            _dismiss_replaced(festival, held.wristband)
         elif {ClaimHold.LOST_WRISTBAND, ClaimHold.POSSIBLE_REPLACEMENT}.intersection(held.reasons):
             _choose_claim(festival, held)
 
@@ -178,9 +180,18 @@ def _choose_claim(festival: Festival, held: HeldBack) -> None:
     if festival.is_hurried and ClaimHold.POSSIBLE_REPLACEMENT in held.reasons:
         for guest, old in festival.wristbands():
             if cards[old.newest] == held.wristband and treasurer.is_credited_anew(festival, cards[old]):
-                payouts.dismiss_claims(festival, cards[old])
+                _dismiss_replaced(festival, cards[old])
                 adjustments.deduct_use_of_replaced(festival, guest, old)
     payouts.reject_claims(festival, held.wristband)
+
+
+def _dismiss_replaced(festival: Festival, card: bytes) -> None:
+    """The office lists the claims for a wristband's empty predecessors too, as long as it has an unclaimed balance."""
+    payouts.dismiss_claims(festival, card)
+    previous = set(with_predecessors(festival.office.views.cards, card))
+    for _, band in festival.wristbands():
+        if festival.counters.cards[band] in previous and not festival.payable(band).amount_minor:
+            payouts.dismiss_claims(festival, festival.counters.cards[band])
 
 
 def _claim(festival: Festival, person: Person, band: Wristband) -> None:

@@ -65,9 +65,11 @@ def confirm_lost_payout(festival: Festival, card: bytes) -> bool:
 
 def is_credited_anew(festival: Festival, card: bytes) -> bool:
     """Return True if a lost till's first credit replaced this wristband, so that its drawer has no money for it."""
-    cards = festival.counters.cards
-    replacements = {cards[band.replaced_by] for band in cards if cards[band] == card and band.replaced_by}
-    return any(credit.card in replacements for credit in possible_replacements(festival.office.views))
+    cards, views = festival.counters.cards, festival.office.views
+    new = next((band.replaced_by for band in cards if cards[band] == card), None)
+    while new is not None and not views.cards.is_known(cards[new]):  # Only that till has seen it.
+        new = new.replaced_by
+    return new is not None and any(credit.card == cards[new] for credit in possible_replacements(views))
 
 
 def _enter_lost_tills(festival: Festival) -> None:
