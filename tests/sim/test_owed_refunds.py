@@ -14,9 +14,9 @@ from reader.orders.intent import next_basket
 from reader.payments.handler import Pay
 from reader.payments.refunds import plan_refund
 from reader.tap import events
-from tests.simulators.people.money import adjustments
-from tests.simulators.people.money.scenes import after
-from tests.simulators.people.money.standard_outcomes import close
+from tests.simulators.people.money import adjustments, closing
+from tests.simulators.people.money.scenes import after, play
+from tests.simulators.people.money.standard_outcomes import close, outcome, sign
 from tests.support.register.checkout import greens
 from tests.support.register.orders import BEER, CASH, CUP_BACK, FRIES, WRISTBAND, sale_of
 from tests.support.settlement.auditor import AUDITOR
@@ -84,7 +84,55 @@ def test_only_the_closing_pays_the_rest(returns):
         assert audited_balance_minor(event) == 22_00
 
 
-def books(*, is_owed, cash_minor, has_traders):
+def lose_bar(event):
+    event.venue.sync()
+    play(event, "lose@C")
+
+
+def test_closing_pays_the_rest_of_a_lost_register_once():
+    with after("top_up=20") as event:
+        bar, chip = buy(event)
+        refund_all_but_the_cup(bar, chip)
+        bar.enter(ABANDON)
+        lose_bar(event)
+        assert close(event) == (22, {})
+        assert audited_balance_minor(event) == 22_00
+        play(event, "find")
+        closing.gather(event)
+        assert event.office.views.closes.unfinished_deposits(bar.certificate.serial)
+        assert not sign(event).entries and outcome(event) == (22, {})
+
+
+@pytest.mark.parametrize("is_present", [True, False], ids=["on the wristband", "in the ledger"])
+def test_lost_registers_finished_refund_has_no_rest(is_present):
+    with after("top_up=20") as event:
+        bar, chip = buy(event, cash_minor=1_00)
+        sale = bar.checkout.machine.last_sale
+        bar.close_night()
+        bar.open_night()
+        bar.enter(events.Arm(next_basket(plan_refund(sale, b"r" * 16))))
+        bar.enter(Pay(CASH))
+        if is_present:
+            bar.present(chip)
+        else:
+            bar.enter(ABANDON)
+        lose_bar(event)
+        assert close(event) == (20, {})
+
+
+def test_listed_rest_is_not_taken_for_a_lost_void():
+    with after("top_up=20 buy@C=4") as event:
+        bar, chip = buy(event)
+        refund_all_but_the_cup(bar, chip)
+        bar.enter(ABANDON)
+        bar.close_night()
+        bar.open_night()
+        event.venue.sync()
+        play(event, "buy@C=3 partition@C void_sale@C lose@C check_balance")
+        assert close(event)[0] == 18
+
+
+def books(*, is_owed, cash_minor, has_traders, is_lost):
     with after("commission:10 top_up=20") as event:
         bar, chip = buy(event, cash_minor)
         refund_all_but_the_cup(bar, chip)
@@ -93,6 +141,8 @@ def books(*, is_owed, cash_minor, has_traders):
         else:
             bar.enter(Pay(WRISTBAND))
             assert greens(bar.present(chip))
+        if is_lost:
+            lose_bar(event)
         assert close(event) == (22, {})
         if has_traders:
             adjustments.assign_traders(event)
@@ -101,8 +151,9 @@ def books(*, is_owed, cash_minor, has_traders):
 
 @pytest.mark.parametrize("has_traders", [False, True], ids=["own bar", "trader's bar"])
 @pytest.mark.parametrize("cash_minor", [0, 1_00])
-def test_books_are_those_of_a_completed_refund(cash_minor, has_traders):
-    options = {"cash_minor": cash_minor, "has_traders": has_traders}
+@pytest.mark.parametrize("is_lost", [False, True], ids=["listed", "lost"])
+def test_books_are_those_of_a_completed_refund(cash_minor, has_traders, is_lost):
+    options = {"cash_minor": cash_minor, "has_traders": has_traders, "is_lost": is_lost}
     assert books(is_owed=True, **options) == books(is_owed=False, **options)
 
 
@@ -128,7 +179,8 @@ def test_rest_leaves_a_managers_refund_of_another_purchase_whole():
         assert audited_balance_minor(event) == 22_00
 
 
-def test_rest_takes_the_place_of_a_managers_refund_to_the_absent_wristband():
+@pytest.mark.parametrize("is_lost", [False, True], ids=["listed", "lost"])
+def test_rest_takes_the_place_of_a_managers_refund_to_the_absent_wristband(is_lost):
     """Ann has paid 6.00 of 8.00, and a manager has refunded them. Of the register's refund, 3.00 are hers."""
     with after("top_up=20 Bob.top_up=20") as event:
         bar, ann, bob = event.devices[-1], event.people[0, ""].chips[-1], event.people[1, ""].chips[-1]
@@ -143,5 +195,29 @@ def test_rest_takes_the_place_of_a_managers_refund_to_the_absent_wristband():
         bar.enter(ABANDON)
         bar.enter(ABANDON)
         assert [opened.intent.amount_minor for opened in bar.checkout.machine.open_intents] == [3_00]
+        if is_lost:
+            lose_bar(event)
         assert close(event) == (20, {})
         assert audited_balance_minor(event) == 40_00
+
+
+@pytest.mark.parametrize("has_closed", [False, True], ids=["same night", "sale before a close"])
+def test_lost_registers_rest_goes_to_the_wristband_that_was_skipped(has_closed):
+    """Ann has paid 6.00 of 8.00, and Bob the rest. Of the refund of 5.00, he gets 2.00, and she has left."""
+    with after("top_up=20 Bob.top_up=20") as event:
+        bar, ann, bob = event.devices[-1], event.people[0, ""].chips[-1], event.people[1, ""].chips[-1]
+        bar.enter(events.Arm(next_basket(replace(sale_of([BEER, FRIES], []), nonce=b"s" * 16))))
+        for chip, amount_minor in ((ann, 6_00), (bob, 2_00)):
+            bar.enter(Pay(WRISTBAND, amount_minor))
+            bar.present(chip)
+        refund = plan_refund(bar.checkout.machine.last_sale, b"r" * 16, [BEER], has_allowances=True)
+        if has_closed:
+            bar.close_night()
+            bar.open_night()
+        bar.enter(events.Arm(next_basket(refund)))
+        bar.present(bob)
+        bar.enter(ABANDON)
+        bar.enter(ABANDON)
+        lose_bar(event)
+        assert close(event) == (17, {})
+        assert audited_balance_minor(event) == 37_00

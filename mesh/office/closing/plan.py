@@ -33,6 +33,7 @@ from mesh.office.closing.held_balances import stale_outcomes, stand_in_outcomes,
 from mesh.office.closing.interrupted_taps import interrupted_tap_outcomes
 from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, guest_items
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
+from mesh.office.closing.owed_rests import owed_rest_outcomes
 from mesh.office.closing.reservations import reservation_outcomes
 from mesh.office.closing.taps import missing_tap_outcomes
 from mesh.office.closing.unpaid_credits import unpaid_credit_outcomes
@@ -71,6 +72,7 @@ _STANDARD: Final = Answers()
 _AT_ANY_TIME: Final[Sequence[_Drafter]] = (missing_tap_outcomes, stand_in_outcomes, untrusted_sales_outcomes)
 _AFTER_THE_END: Final[Sequence[_Drafter]] = (
     interrupted_tap_outcomes,
+    owed_rest_outcomes,
     reservation_outcomes,
     unpaid_credit_outcomes,
     case_outcomes,
