@@ -20,6 +20,7 @@ OWN_TILLS = "place_register#3 place_register@B#3"
 TORN = "top_up=100 top_up=20!ac partition@C buy@C=7 buy@C=4 buy@C=2 buy@C=4 lose@C"
 FORGOTTEN = "top_up pay_out copy top_up=30#28!ac thief.buy"
 FORKED = "top_up=50 copy partition@C buy thief.buy@C=5 partition@B"
+OFFLINE_FORK = "top_up=50 copy partition@A partition@B partition@C buy thief.buy@C=5"
 MIXED_AT_B = "buy@B top_up@B=20 buy@B=2 buy@B=2 lose@B"
 GIFT, KEPT = "top_up give_to_guest=20 partition@B", "top_up top_up=20#4!bc"
 PAIRS = {
@@ -329,6 +330,46 @@ def test_gap_after_a_fork_has_two_histories():
             evidence.append(known_records(festival))
             assert (posted_for_gaps(festival), payable(festival)) == ((9, 20), 56)
     assert evidence[0] == evidence[1]
+
+
+@pytest.mark.parametrize("guest", ["", "Bob."], ids=["signed", "unsigned"])
+@pytest.mark.parametrize(
+    "story",
+    [
+        f"{FORKED} buy@B=7 top_up@B buy",
+        f"{FORKED} buy@B=7 top_up@B check_balance",
+        f"{FORKED} connect@C ask_at_office buy@B=7 top_up@B buy",
+        f"{OFFLINE_FORK} buy@B=7 buy@B=2 buy",
+        f"{OFFLINE_FORK} thief.buy@C=2 buy@B=7 buy@B=2 buy@B=2 buy",
+    ],
+    ids=["top-up", "only sighted", "named before the posting", "sales", "longer clone"],
+)
+def test_gap_follows_the_history_that_the_manager_names(story, guest):
+    outcome = close(" ".join(guest + word for word in f"{story} lose@B".split()))
+    assert outcome.excused.keys() <= {Excuse.STALE_READER}
+
+
+def test_closing_revises_the_gap_once_the_other_history_is_named():
+    with after(f"{FORKED} buy@B=7 top_up@B buy lose@B") as festival:
+        closing.gather(festival)
+        adjustments.decide_missing_taps(festival)
+        assert (posted_for_gaps(festival), payable(festival)) == ((7, 5), 28)
+        assert has_unsigned_outcomes(festival.office)
+        play(festival, "confirm_outcomes")
+        assert (posted_for_gaps(festival), payable(festival)) == ((7, 10), 33)
+        assert not festival.violations
+
+
+def test_gap_that_the_guest_disowns_stays_on_the_clones_history():
+    with after(f"{OFFLINE_FORK} thief.buy@B=7 thief.buy@B=2 thief.buy@C=2 lose@B") as festival:
+        closing.gather(festival)
+        adjustments.decide_missing_taps(festival)
+        play(festival, "confirm_outcomes")
+        assert posted_for_gaps(festival) == (9, 0)
+
+
+def test_guess_of_the_cheapest_history_invents_no_top_up():
+    close(f"{OFFLINE_FORK} top_up=20 buy@B=7 buy@B=2 buy@B=2 buy lose@B hurried")
 
 
 def test_no_check_renews_the_limits_after_a_missing_write():

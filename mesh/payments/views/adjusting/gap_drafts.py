@@ -88,6 +88,38 @@ class GapDrafter:
                 cancelled_minor=forgiven_minor,
             )
 
+    def follow_own_history(self, gap: HistoryGap) -> Iterator[UnpostedTaps]:
+        """Revise a gap that was accepted as following a record which has since been decided to be a clone's.
+
+        Only the difference is added, so that the manager's verdict, bar and night stay.
+        """
+        change_minor, _debits_minor = gap.own_history_minor
+        if not change_minor:
+            return
+        subjects = gap.record.hash, second_subject(gap.record.hash)
+        bodies = (signed.body for signed in self._views.cards.account(gap.card).adjustments)
+        posted = [body for body in bodies if body.subject in subjects and any(body.amounts)]
+        if not posted or sum(body.top_ups_minor - body.sales_minor for body in posted) != gap.change_minor:
+            return
+        device = self._writers.choose_device(gap, None)
+        before, after = (self._split(one, device, credited_minor=0) for one in (gap, gap.from_own_history()))
+        top_ups_minor = after.top_ups_minor - before.top_ups_minor
+        at_till = max(posted, key=lambda body: abs(body.top_ups_minor))
+        at_bar = max(posted, key=lambda body: body.sales_minor)
+        for body in posted:
+            paid_in_minor = top_ups_minor if body is at_till else 0
+            sold_minor = top_ups_minor - change_minor if body is at_bar else 0
+            revised = replace(
+                body,
+                wristband_minor=body.wristband_minor + paid_in_minor - sold_minor,
+                sales_minor=body.sales_minor + sold_minor,
+                top_ups_minor=body.top_ups_minor + paid_in_minor,
+            )
+            yield UnpostedTaps(revised, self._device_of(body), doubt=None, purchases_minor=0)
+
+    def _device_of(self, body: ManagerAdjustment) -> DeviceCertificate | None:
+        return next((device for device in self._views.devices.all() if device.serial == body.serial), None)
+
     def _is_forgotten_top_up(self, gap: HistoryGap) -> bool:
         """Return True if this gap is the write of a torn top-up, which its till forgot once it was credited."""
         for credit, *_position in self._views.cards.account(gap.card).adjustments if gap.writes == 1 else ():
@@ -139,8 +171,7 @@ class GapDrafter:
                 body.subject in repeats and any(body.amounts) and body.gap and body.gap.first_seq == body.gap.last_seq
             )
             if is_posted and self._writers.is_finished(body.serial):
-                device = next((known for known in self._views.devices.all() if known.serial == body.serial), None)
-                yield UnpostedTaps(body.cancelled(), device, doubt=None, purchases_minor=0)
+                yield UnpostedTaps(body.cancelled(), self._device_of(body), doubt=None, purchases_minor=0)
 
     def _has_logged_since(self, device: DeviceCertificate, gap: HistoryGap) -> bool:
         """Return True if a device's known payments reach the time at which the wristband moved on from a gap."""

@@ -112,8 +112,10 @@ class TapSearch:
                 continue  # It has an entry, from which it is drafted below.
             is_revised = with_posted and gap.record.hash in posted
             if gap.is_filled and not is_revised:
+                for found in self._drafter.follow_own_history(gap):
+                    yield replace(found, draft=superseding(account, found.draft))
                 continue
-            first, *others = self._drafter.draft_gap(gap, credited_minor)
+            first, *others = self._drafter.draft_gap(gap.from_own_history(), credited_minor)
             may_be_payout = first.draft.sales_minor > 0 and _empties_account_at_till(gap, shortfall_minor)
             first = replace(first, balance_sync_minor=0 if self._credits_syncs else sync_minor)
             for found in (replace(first, may_be_payout=may_be_payout), *others):

@@ -5,7 +5,7 @@ Each witnessed record that no trusted entry wrote ends one gap, which begins aft
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from mesh.core.kinds import Operation
@@ -27,7 +27,9 @@ from mesh.payments.views.wristbands.gaps import (
     known_record,
     overstated_fall,
     record_before,
+    without_disowned,
 )
+from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, Wristbands, WriterProof
 
 
@@ -63,6 +65,16 @@ class HistoryGap:
     """The debits that the last record counts, even if `amounts` has none."""
     overstated_minor: int = 0
     """What `change_minor` lacks, if the last record rules out the clone's record from which it is measured."""
+    own_history_minor: tuple[int, int] = (0, 0)
+    """What the change and the counted debits gain if the gap follows the history that was named as the guest's."""
+
+    def from_own_history(self) -> HistoryGap:
+        change_minor, debits_minor = self.own_history_minor
+        return replace(
+            self,
+            change_minor=self.change_minor + change_minor,
+            counted_debits_minor=self.counted_debits_minor + debits_minor,
+        )
 
     @property
     def credit_minor(self) -> int:
@@ -185,7 +197,27 @@ def search_history(
             cancelled_minor=possibly_cancelled_minor(aborted_writes, location.start, record),
             counted_debits_minor=counted_debits(record, branch) if location.extent.first_seq < record.seq else 0,
             overstated_minor=overstated_fall(record, branch),
+            own_history_minor=_measure_own_history(account, witness, record, branch),
         )
+
+
+def _measure_own_history(
+    account: WristbandAccount, witness: WitnessedRecord, end: KnownRecord, branch: Collection[KnownRecord]
+) -> tuple[int, int]:
+    """Measure a gap that the guest has not disowned without the records that were decided to be a clone's.
+
+    The standard outcome only guesses that the cheapest history is the guest's. So this applies only if the guest's is
+    the poorer one by its spending, and not by the other one's top-ups, which takes a person's decision.
+    """
+    is_disowned = end.hash in account.disputed or (witness.tap is not None and witness.tap.written in account.disputed)
+    if is_disowned or not account.disputed or not rules_of(account.rules).attributes_lost_taps:
+        return 0, 0
+    own = without_disowned(end, branch, account.disputed)
+    fall_minor, own_fall_minor = (balance_fall(end, known) - overstated_fall(end, known) for known in (branch, own))
+    has_top_ups = any(tap.operation in TOP_UPS and tap.written in account.disputed for tap in account.counted)
+    if has_top_ups or own_fall_minor >= fall_minor:
+        return 0, 0
+    return fall_minor - own_fall_minor, counted_debits(end, own) - counted_debits(end, branch)
 
 
 def is_trusted_but_aborted(cards: Wristbands, tap: Transaction) -> bool:

@@ -141,6 +141,22 @@ def overstated_fall(shown: KnownRecord, known: Collection[KnownRecord]) -> int:
     return before.balance - max((record.balance for record in childless or fitting), default=before.balance)
 
 
+def without_disowned(
+    shown: KnownRecord, known: Collection[KnownRecord], disowned: Collection[bytes]
+) -> Collection[KnownRecord]:
+    """Leave out the records that were someone else's, if the guest's own history can continue with this gap."""
+    own = [record for record in known if record.hash not in disowned]
+    start = record_before(shown, own)
+    is_parent_known = any(is_parent(shown.parent, record.hash) for record in known)
+    is_continued = any(is_parent(record.parent, start.hash) for record in known)
+    lacks_renewal = start.allowance_seq < shown.allowance_seq < start.seq
+    if is_parent_known or is_continued or lacks_renewal or start.seq >= shown.seq - 1:
+        return known
+    # Unless a later write renewed the limits, the balance cannot have fallen by more than the counted debits.
+    fits = shown.allowance_seq > start.seq or start.balance - shown.balance <= counted_debits(shown, own)
+    return own if fits else known
+
+
 def record_before(shown: KnownRecord, known: Iterable[KnownRecord]) -> KnownRecord:
     """Return a record's parent or, if that is unknown, the richest of the nearest earlier records."""
     earlier = [BLANK_WRISTBAND, *(record for record in known if record.seq < shown.seq)]
