@@ -112,8 +112,10 @@ class TapSearch:
                 continue  # It has an entry, from which it is drafted below.
             is_revised = with_posted and gap.record.hash in posted
             if gap.is_filled and not is_revised:
+                for found in self._drafter.follow_own_history(gap):
+                    yield replace(found, draft=superseding(account, found.draft))
                 continue
-            first, *others = self._drafter.draft_gap(gap, credited_minor)
+            first, *others = self._drafter.draft_gap(gap.from_own_history(), credited_minor)
             may_be_payout = first.draft.sales_minor > 0 and _empties_account_at_till(gap, shortfall_minor)
             first = replace(first, balance_sync_minor=0 if self._credits_syncs else sync_minor)
             for found in (replace(first, may_be_payout=may_be_payout), *others):
@@ -338,8 +340,8 @@ def _may_sync_balance(gap: HistoryGap, shortfall_minor: int) -> bool:
 
 
 def _maybe_unpaid_minor(draft: ManagerAdjustment, sync_minor: int, torn: UnfinishedTopUp | None) -> int:
-    """Return the part of a gap's top-ups that may be a balance sync, or the write or sync of another till's top-up."""
-    torn_minor = torn.tap.amount_minor if torn and torn.serial != draft.serial else 0
+    """Return the part of a gap's top-ups that may be a balance sync, or the write or sync of a torn top-up."""
+    torn_minor = torn.tap.amount_minor if torn else 0
     return next((minor for minor in (sync_minor, torn_minor) if 0 < minor <= draft.top_ups_minor), 0)
 
 
