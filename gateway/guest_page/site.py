@@ -30,7 +30,7 @@ from mesh.office.payouts.guest_page import CODES, HOLDS
 from mesh.office.payouts.page_holds import decode_holds
 from mesh.office.payouts.payee import BadPayee, Payee, account_ending, make_payee, parse_email
 from mesh.payments.formats.access_code import access_link
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 from mesh.translations import choose_language
 from mesh.web.http import Request, Response
 

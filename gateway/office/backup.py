@@ -34,9 +34,9 @@ from mesh.payments.remedies import Refusal, option
 from mesh.progress import show_step
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.files import create_file, explain_write_errors, find_partial_files, require_creatable
 from mesh.shell.system.process import user_id
-from mesh.shell.system.runtime import unix_ms
 
 EXPORTS_DIRECTORY: Final = "exports"
 BACKUP_PREFIX: Final = "full-backup"

@@ -17,8 +17,8 @@ from mesh.errors import LocalError
 from mesh.office.backup import BACKUP_TIME_FILE, LAST_EXPORT_FILE
 from mesh.payments.service.night_archive import ARCHIVED_FILE
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.files import explain_write_errors, replace_advisory_file, replace_file
-from mesh.shell.system.runtime import unix_ms
 
 BACKUP_PENDING_FILE: Final = "backup-pending"
 """Marks an event that was created in the office, until its first backup is confirmed."""

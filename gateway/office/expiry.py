@@ -17,7 +17,7 @@ from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 
 def expire_balances(

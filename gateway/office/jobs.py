@@ -21,8 +21,9 @@ from gateway.office.roles import User
 from mesh.messages import _, render
 from mesh.payments.remedies import Caution
 from mesh.progress import use_display
+from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.output import log_to_stderr
-from mesh.shell.system.runtime import first_error, unix_ms
+from mesh.shell.system.runtime import first_error
 
 JOBS_KEPT_MAX: Final = 100
 UPLOAD_BYTES_KEPT_MAX: Final = 64 * 1024 * 1024

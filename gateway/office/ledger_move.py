@@ -21,10 +21,10 @@ from mesh.office.revoke import revoke
 from mesh.payments.service.settings import SETTINGS_FILE, read_settings_file
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.files import replace_file
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.output import log_to_stderr
-from mesh.shell.system.runtime import unix_ms
 
 FINAL_BACKUP_FILE: Final = "final-backup.db"
 

@@ -38,7 +38,7 @@ from mesh.payments.views.reports.drawers import Drawers, read_drawers
 from mesh.payments.views.reports.top_up_search import TopUpIndex
 from mesh.progress import show_step
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 CACHE_DIRECTORY: Final = "sales-cache"
 TURN_S: Final = 5.0

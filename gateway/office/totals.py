@@ -19,7 +19,7 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.remedies import EndEvent, Refusal
 from mesh.payments.views.night.assemble import NightReporter
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 CASH_HINT: Final = (
     "All cash that reached you from your own drawers, including what went to the safe or bank or was spent. "

@@ -9,7 +9,7 @@ from mesh.payments.running.device import Device
 from mesh.payments.service.notice_text import device_name
 from mesh.payments.service.preflight import Preflight, check_device_program
 from mesh.payments.service.program import Program, ProgramOptions, device_options, run_program
-from mesh.payments.service.status import night_fields
+from mesh.payments.service.status_fields import night_fields
 from mesh.payments.service.status_text import describe_night
 
 

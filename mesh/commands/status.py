@@ -16,7 +16,9 @@ from mesh.commands.inspection import (
 )
 from mesh.payments.service.status_client import NoStatusResponse, NotRunning, connect_status
 from mesh.payments.service.status_text import StatusDocument, format_status
+from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.garbage_collector import importing_without_collection
+from mesh.shell.system.lock import read_lock_owner
 
 RESPONSE_TIMEOUT_S: Final = 10.0
 FOLLOW_INTERVAL_S: Final = 1.0
@@ -53,12 +55,10 @@ def status(context: click.Context, place: Path | None, directory: Path | None, f
 
 def _print_stored_status(directory: Path, *, as_json: bool) -> None:
     with importing_without_collection():  # These take several times as long as querying a running device.
-        from mesh.payments.doctor.checks import ExaminedDevice  # noqa: PLC0415
-        from mesh.payments.service.status import status_on_disk  # noqa: PLC0415
+        from mesh.payments.service.stored_status import status_on_disk  # noqa: PLC0415
         from mesh.shell.storage.damage import DAMAGE_CODE  # noqa: PLC0415
-        from mesh.shell.system.runtime import unix_ms  # noqa: PLC0415
 
-    process = ExaminedDevice(directory, None, time.time()).running
+    process = read_lock_owner(directory)
     if process is not None:
         raise NoStatusResponse(
             f"process {process} has the device in {directory} open but does not respond: it is still starting, or "

@@ -10,7 +10,7 @@ from mesh.office.manager import as_manager, manager_holdings
 from mesh.payments.entries.backend import BackendAction, BackendRequest
 from mesh.payments.views.night.backends import Deliverer, find_deliverers
 from mesh.payments.views.night.presence import presence_section
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 
 def retry_backend(venue: Path, query: str) -> str:

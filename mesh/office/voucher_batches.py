@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from mesh.office.lists import VoucherBatch
+from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.files import make_new_directory, write_new_file
-from mesh.shell.system.runtime import unix_ms
 
 VOUCHERS_DIRECTORY: Final = "voucher-batches"
 

@@ -24,7 +24,7 @@ from mesh.payments.device.closing import (
 )
 from mesh.payments.entries.transaction import CREDITS
 from mesh.payments.running.device import Device
-from mesh.payments.service.status import night_fields
+from mesh.payments.service.status_fields import night_fields
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.nights import find_nights_in_steps

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from mesh.payments.running.device import open_device
 from mesh.payments.service.night import read_night
-from mesh.payments.service.status import status_on_disk
+from mesh.payments.service.stored_status import status_on_disk
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from tests.support.devices import checkpoints
 from tests.support.devices.checkpoints import OBSERVER, SAVE_S, deliver, observe, run_virtually, runtime

@@ -12,7 +12,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.release import encode_release_report
 from mesh.shell.net.network import Endpoint
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 from tests.support.browser.accessibility import inspect_page, prepare_tab
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.office import LOCKED, OfficeUser, form_for, link_to, navigation_entry

@@ -9,7 +9,7 @@ from mesh.core.kinds import Lane
 from mesh.device.own_logs import EntryDraft, OpenLogs
 from mesh.device.writing import write_batches
 from mesh.limits import QUOTA_MONEY_LOGS_MAX, QUOTA_STOP_SHARE
-from mesh.payments.service.status import status_on_disk
+from mesh.payments.service.stored_status import status_on_disk
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from tests.support.devices.stored_logs import inspect_directory

@@ -25,7 +25,7 @@ from mesh.office.revoke import resolve_devices
 from mesh.payments.formatting.table import format_table
 from mesh.payments.views.night.assemble import NightReporter
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 _COMMANDS: Final = {
     "bars": "night show {venue}",

@@ -32,7 +32,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import DeviceState, NightReport, SellingDevice, Severity
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 _ARCHIVES: Final = "archives"
 _DECISIONS: Final = {

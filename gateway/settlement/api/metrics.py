@@ -14,7 +14,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.payments.service.metrics import DOUBLE_SPENDS, ENTRIES, REVOKED, UNVERIFIED, warning_samples
 from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.monitoring.samples import Histogram, Metric, MetricType, Sample
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.standard_output import output_alerts
 
 COMMIT_BUCKETS_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)

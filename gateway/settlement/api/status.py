@@ -21,8 +21,8 @@ from mesh.payments.service.status_socket import StatusSocketError
 from mesh.payments.service.status_socket import serve_status as serve_status_socket
 from mesh.shell.identity.keys import Identity
 from mesh.shell.system.alerts import Alert, alerts_json
+from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.output import Json
-from mesh.shell.system.runtime import unix_ms
 from mesh.shell.system.standard_output import output_alerts
 
 MAY_SLEEP: Final = Alert(

@@ -17,7 +17,7 @@ from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import WHOLE_EVENT, with_nights
 from mesh.payments.views.wristbands.payout_totals import PayoutTotals
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 
 def read_journal(holdings: Holdings, claims: Sequence[StoredClaim] | None = None) -> EventJournal:

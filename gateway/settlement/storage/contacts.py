@@ -13,8 +13,8 @@ from typing import Final, NoReturn
 import trio
 
 from mesh.errors import LocalError
+from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.files import read_file, replace_advisory_file
-from mesh.shell.system.runtime import unix_ms
 
 CONTACTS_FILE: Final = "contacts.json"
 _FILE_BYTES_MAX: Final = 4 * 2**20

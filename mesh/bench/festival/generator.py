@@ -36,7 +36,8 @@ from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
 from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.entries.rules import RULES_LATEST, encode_rules
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
-from mesh.shell.system.runtime import SYSTEM_RUNTIME, unix_ms
+from mesh.shell.system.clock import unix_ms
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from reader.chips.image import blank_image, save_image
 
 SEED: Final = 1

@@ -27,8 +27,8 @@ from mesh.office.state import OfficeState
 from mesh.payments.formats.access_code import access_code
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.identity.keys import load_identity
+from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.files import write_new_file
-from mesh.shell.system.runtime import unix_ms
 
 REQUESTS_PER_S: Final = 100
 _CLAIM_EVERY: Final = 10

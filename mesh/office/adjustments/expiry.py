@@ -28,7 +28,7 @@ from mesh.payments.views.wristbands.replacements import previous_wristbands
 from mesh.payments.views.wristbands.untrusted_reissues import find_left_behind
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.progress import track
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 _SUBJECT: Final = bytes(HASH_PREFIX_BYTES)
 """A wristband has one expiry, whichever office signs it."""

@@ -41,7 +41,7 @@ from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.payments.views.wristbands.replacements import current_replacements
 from mesh.progress import track
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 _Review = Callable[[Claim], None]
 

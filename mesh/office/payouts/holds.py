@@ -33,7 +33,7 @@ from mesh.payments.views.wristbands.replacements import (
 )
 from mesh.payments.views.wristbands.terms import Term, Terms, deduct
 from mesh.payments.views.wristbands.untrusted_reissues import accepted_reissues
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 
 class ClaimHold(StrEnum):

@@ -28,7 +28,7 @@ from mesh.payments.views.config.bars import Bars, bar_serial
 from mesh.payments.views.config.seller import trader_lines
 from mesh.payments.views.night.scope import NightChoice
 from mesh.progress import track
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 _PAYMENT_MINOR_MAX: Final = 10**12
 

@@ -1,5 +1,6 @@
 """Read the night report from a device's directory."""
 
+import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -10,7 +11,7 @@ from typing import Any, Final
 from mesh.core.kinds import Role
 from mesh.payments.entries.health import disk_faults
 from mesh.payments.service.settings import is_set_metered
-from mesh.payments.service.status_socket import live_status
+from mesh.payments.service.status_client import live_status
 from mesh.payments.storage.stored_state import StoredState, open_stored_state, read_surviving_state
 from mesh.payments.storage.stores import DAMAGE_ADVICE
 from mesh.payments.views.night.assemble import NightReporter
@@ -22,7 +23,7 @@ from mesh.payments.views.night.report import NightReport, Problem, Severity
 from mesh.payments.views.night.scope import NightChoice
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.damage import DAMAGE_CODE
-from mesh.shell.system.runtime import SYSTEM_RUNTIME, unix_ms
+from mesh.shell.system.clock import unix_ms
 
 _REPORT_ACCOUNTS_MAX: Final = 4096
 """Each section of a report reads the same replaced, adjusted and disputed wristbands."""
@@ -89,7 +90,7 @@ def open_night(directory: Path) -> Iterator[tuple[StoredHoldings, NightReporter]
 def _reporter(directory: Path, holdings: StoredHoldings, now_ms: int, live: dict[str, Any] | None) -> NightReporter:
     holdings.views.cards.reset_account_cache(_REPORT_ACCOUNTS_MAX)
     # A running program measures the space that it may use itself.
-    disk = None if live is not None and "faults" in live else disk_faults(SYSTEM_RUNTIME.free_bytes(directory))
+    disk = None if live is not None and "faults" in live else disk_faults(shutil.disk_usage(directory).free)
     is_metered = live is None and is_set_metered(directory)
     local = LocalState(holdings.quotas.all(), str(directory.absolute()), disk, is_metered)
     return NightReporter(holdings, now_ms, live, local)

@@ -22,8 +22,8 @@ from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import NightFigures, NightReport
 from mesh.payments.views.night.report_json import report_fields
 from mesh.shell.identity.keys import load_identity
+from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.files import replace_advisory_file
-from mesh.shell.system.runtime import unix_ms
 
 ARCHIVED_FILE: Final = "archived-nights.json"
 

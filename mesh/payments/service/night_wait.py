@@ -11,7 +11,7 @@ from typing import Final
 
 from mesh.payments.service.night import open_holdings, read_night
 from mesh.payments.service.settings import is_set_metered
-from mesh.payments.service.status_socket import live_status
+from mesh.payments.service.status_client import live_status
 from mesh.payments.views.night.presence import presence_section
 from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.night.scope import NightChoice

@@ -12,8 +12,8 @@ from mesh.payments.views.tickets.duplicates import find_duplicates
 from mesh.payments.views.wristbands.evidence import SignedTap, verify_proof
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.risk import Risk, assess_at_reader
+from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.output import Json, Output
-from mesh.shell.system.runtime import unix_ms
 
 DOWNLOAD_SHOWN_ENTRIES_MIN: Final = 500
 """Smaller downloads appear only in JSON output."""

@@ -1,52 +1,47 @@
-"""A device's JSON status: stored entries, peers, sync backlog and unreplicated money (docs/spec/status.md).
+"""The JSON status of a running device: stored entries, peers, sync backlog and unreplicated money.
 
-:class:`StatusReporter` describes a running device, and :func:`status_on_disk` a stopped one. Both produce the same
-fields; those that need a running program are null in the latter.
+docs/spec/status.md defines it. :mod:`.stored_status` produces the same fields for a stopped device.
 """
 
 from collections.abc import Collection, Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from importlib.metadata import entry_points
-from pathlib import Path
 from typing import Final
 
 import trio
 
-from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.kinds import SELLING, Lane, Role
+from mesh.core.kinds import SELLING, Lane
 from mesh.limits import STATUS_MISSING_LOGS_MAX, STATUS_UNFINISHED_MAX
-from mesh.payments.device.closing import ReaderNight, reader_night
-from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.labels import roles
-from mesh.payments.running.alerts import quota_alerts, revocation_alerts
 from mesh.payments.running.device import Device
 from mesh.payments.service.catch_up import backlog_alert, backlog_fields
 from mesh.payments.service.notice_text import author_name
-from mesh.payments.service.settings import is_set_metered
-from mesh.payments.storage.stored_state import StoredState, read_surviving_state
-from mesh.payments.storage.stores import DAMAGE_ADVICE
+from mesh.payments.service.status_fields import (
+    courier_loads,
+    header_fields,
+    night_fields,
+    open_bar_fields,
+    own_fields,
+    own_log_fields,
+    stopped_readers,
+    stores_size_bytes,
+)
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 from mesh.payments.views.night.liveness import Liveness
-from mesh.payments.views.night.metered_site import Viewpoint, find_unknown_devices, find_unknown_registers
+from mesh.payments.views.night.metered_site import Viewpoint, find_unknown_devices
 from mesh.payments.views.night.presence import reports_metered
-from mesh.payments.views.wristbands.number import wristband_number
 from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.frontier import Segment
 from mesh.replication.ingest import OWN_BRANCH
 from mesh.replication.progress import IncompleteLog, NodeStatus, PeerProgress
-from mesh.shell.identity.keys import Identity, read_device_certificates
-from mesh.shell.storage.damage import DAMAGE_CODE
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore
+from mesh.shell.identity.keys import Identity
+from mesh.shell.storage.store import BatchStore
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.alerts import Alert, alerts_json
 from mesh.shell.system.output import Json
 from mesh.shell.system.standard_output import output_alerts
-from mesh.version import VERSION
 
-STATUS_VERSION: Final = 1
 _READ_ENTRIES: Final = 1024
 """The number of entries summed per read from the store."""
 
@@ -79,16 +74,16 @@ class StatusReporter:
         unix_ms = device.surroundings.unix_ms()
         liveness, unknown = self._observe(node, unix_ms, is_metered=reports_metered(uplink))
         linked = {peer.peer.serial for peer in node.peers}
-        open_bars = _open_bars(device.views, device.certificate.serial, liveness, linked, unknown, unix_ms)
+        open_bars = open_bar_fields(device.views, device.certificate.serial, liveness, linked, unknown, unix_ms)
         now_s, fiscal = trio.current_time(), device.fiscal()
         backlog, alerts = device.node.backlog(now_s), current_alerts(device)
         return {
-            **_header(device.identity.root, device.certificate, device.surroundings.unix_ms(), running=True),
+            **header_fields(device.identity.root, device.certificate, device.surroundings.unix_ms(), running=True),
             "zone": device.node.zone,
             "held": {
                 "entries": node.entries,
                 "logs": node.logs,
-                "bytes": await device.surroundings.in_thread(partial(_disk_usage, device.identity.directory)),
+                "bytes": await device.surroundings.in_thread(partial(stores_size_bytes, device.identity.directory)),
                 "digest": device.node.frontier.digest().hex(),
             },
             "peers": [_peer(peer, now_s) for peer in sorted(node.peers, key=lambda peer: peer.peer.name)],
@@ -96,10 +91,10 @@ class StatusReporter:
             "missing": self._missing(node, self._without_skipped(node.missing, unknown)),
             "catch_up": None if backlog is None else backlog_fields(backlog),
             "unverified_entries": device.verifier.pending,
-            "stopped": _stopped_readers(device.views),
+            "stopped": stopped_readers(device.views),
             "beyond_caps": _beyond_caps(device.views),
             "open": open_bars,
-            "carried": _courier_loads(device.views),
+            "carried": courier_loads(device.views),
             "connection": device.site.connection.value,
             "relayed": device.site.depends_on_phone(now_s),
             **uplink,
@@ -163,8 +158,8 @@ class StatusReporter:
             lane = self._device.node.frontier.logs[log.log_id].genesis.lane
             if lane is Lane.MONEY:
                 at_risk += await self._sum_unreplicated(log)
-            log_fields.append(_own_log(log, lane, self._device.views.receipts.safe_seq(log.log_id)))
-        return _own_fields(at_risk, self._device.venue.currency(), self._device.surroundings.unix_ms(), log_fields)
+            log_fields.append(own_log_fields(log, lane, self._device.views.receipts.safe_seq(log.log_id)))
+        return own_fields(at_risk, self._device.venue.currency(), self._device.surroundings.unix_ms(), log_fields)
 
     async def _sum_unreplicated(self, log: OwnLogReplicas) -> MoneyAtRisk:
         cached, safe_seq = self._cache.get(log.log_id), self._safe_seq(log)
@@ -199,13 +194,6 @@ class StatusReporter:
         }
 
 
-def night_fields(night: ReaderNight | None) -> dict[str, Json]:
-    """Describe the night that a register is in. Other devices have none of these keys."""
-    if night is None:
-        return {}
-    return {"night": night.number, "night_closed": night.is_closed, "event_ended": night.is_event_over}
-
-
 def current_alerts(device: Device) -> list[Alert]:
     """Return the warnings of a running device."""
     alerts = [*device.alerts.current(), *output_alerts()]
@@ -218,7 +206,7 @@ def status_without_mesh(identity: Identity, now_ms: int) -> dict[str, Json]:
     """Return the status of a running program that takes no part in the mesh: the usual fields, all empty."""
     views, own = DeviceViews(identity.root), identity.certificate.serial
     return {
-        **_header(identity.root, identity.certificate, now_ms, running=True),
+        **header_fields(identity.root, identity.certificate, now_ms, running=True),
         "zone": None,
         "held": {"entries": 0, "logs": 0, "bytes": 0, "digest": None},
         **dict.fromkeys(("peers", "beyond_caps", "carried", "upstreams"), ()),
@@ -226,9 +214,9 @@ def status_without_mesh(identity: Identity, now_ms: int) -> dict[str, Json]:
         "missing": {"logs": 0, "entries": 0, "named": []},
         "catch_up": None,
         "unverified_entries": 0,
-        "stopped": _stopped_readers(views),
-        "open": _open_bars(views, own, Liveness(views, own, now_ms, (), ()), (), (), now_ms),
-        "own": _own_fields(MoneyAtRisk(), None, now_ms, []),
+        "stopped": stopped_readers(views),
+        "open": open_bar_fields(views, own, Liveness(views, own, now_ms, (), ()), (), (), now_ms),
+        "own": own_fields(MoneyAtRisk(), None, now_ms, []),
     }
 
 
@@ -237,20 +225,6 @@ def _sum_segment(store: BatchStore, *, log_id: bytes, segment: Segment) -> Money
         return sum_money_at_risk(store.read_entries(log_id, segment))
     except StoreDamaged:  # The status warns of it. Leaving these sales out would suggest that they are safe.
         return sum_money_at_risk(store.read_around(log_id, segment.first_seq, segment.last_seq))
-
-
-def _header(root: VenueRoot, certificate: DeviceCertificate, now_ms: int, *, running: bool) -> dict[str, Json]:
-    return {
-        "event": "status",
-        "version": STATUS_VERSION,
-        "tapmesh_version": VERSION,
-        "running": running,
-        "name": certificate.name,
-        "serial": str(certificate.serial),
-        "roles": roles(certificate),
-        "test_event": root.is_test,
-        "unix_ms": now_ms,
-    }
 
 
 def _peer(peer: PeerProgress, now_s: float) -> dict[str, Json]:
@@ -267,66 +241,6 @@ def _peer(peer: PeerProgress, now_s: float) -> dict[str, Json]:
     }
 
 
-def _own_log(log: OwnLogReplicas, lane: Lane, acknowledged_seq: int) -> dict[str, Json]:
-    return {
-        "log": log.log_id.hex(),
-        "lane": lane.name,
-        "head_seq": log.head_seq,
-        "kept_by_one": log.kept_by_one,
-        "kept_by_two": log.kept_by_two,
-        "receipt_seq": acknowledged_seq,
-        "holders": [holder.name for holder in log.holders],
-    }
-
-
-def _money(minor: int, currency: Currency | None) -> dict[str, Json]:
-    return {"amount_minor": minor, "amount": None if currency is None else currency.format(minor)}
-
-
-def _own_fields(
-    at_risk: MoneyAtRisk, currency: Currency | None, now_ms: int, logs: list[dict[str, Json]]
-) -> dict[str, Json]:
-    sums: list[Json] = [
-        {"operation": operation.name.lower(), "count": total.count, **_money(total.amount_minor, currency)}
-        for operation, total in at_risk.sums
-    ]
-    oldest = at_risk.oldest_ms
-    return {
-        "currency": None if currency is None else {"code": currency.code, "exponent": currency.exponent},
-        "here_only": {
-            "entries": at_risk.entries,
-            "taps": at_risk.taps,
-            "sums": sums,
-            "register": [
-                {"type": name, "count": total.count, **_money(total.amount_minor, currency)}
-                for name, total in (*at_risk.payments, *at_risk.drawer)
-            ],
-            "oldest_ms": oldest,
-            "oldest_s": None if oldest is None else max(0, now_ms - oldest) // 1000,
-        },
-        "logs": logs,
-    }
-
-
-def _stopped_readers(views: DeviceViews) -> dict[str, Json]:
-    """Describe the readers that shut down cleanly, and their unfinished taps, whose outcome is unknown."""
-    currency, ended = views.venue.currency(), views.ends.ended(views.trust.counts)
-    unfinished = sorted(
-        ((reader, tap) for reader in ended for tap in reader.unfinished), key=lambda pair: -pair[1].amount_minor
-    )
-    named: list[Json] = [
-        {
-            "device": reader.device.name,
-            "operation": tap.operation.name.lower(),
-            **_money(tap.amount_minor, currency),
-            "wristband": wristband_number(tap.card),
-            "tap_id": tap.tap_id.hex(),
-        }
-        for reader, tap in unfinished[:STATUS_UNFINISHED_MAX]
-    ]
-    return {"readers": len(ended), "unfinished": len(unfinished), "named": named}
-
-
 def _beyond_caps(views: DeviceViews) -> list[Json]:
     """List the devices whose top-ups or payouts exceed the venue's caps."""
     document = views.venue.document()
@@ -341,109 +255,3 @@ def _beyond_caps(views: DeviceViews) -> list[Json]:
         }
         for excess in found
     ]
-
-
-def _courier_loads(views: DeviceViews) -> list[Json]:
-    """List the phones that carry unacknowledged taps, with the devices that those taps came from."""
-
-    def name(log_id: bytes) -> str:
-        device = views.devices.by_serial(views.trust.author(log_id) or 0)
-        return log_id.hex() if device is None else device.name
-
-    return [
-        {
-            "phone": load.phone.hex(),
-            "since_ms": load.since_ms,
-            "devices": sorted({name(log_id) for log_id, _ in load.logs}),
-        }
-        for load in views.carried.carrying(views.receipts.covers)[:STATUS_UNFINISHED_MAX]
-    ]
-
-
-def _open_bars(
-    views: DeviceViews, own: int, liveness: Liveness, linked: Collection[int], unknown: Collection[int], now_ms: int
-) -> dict[str, Json]:
-    """Describe other selling devices that have not closed, and may therefore have unreplicated sales."""
-    ended = {reader.device.serial for reader in views.ends.ended(views.trust.counts)}
-    bars = views.open_bars.open_bars(views.devices.all(), ended | set(views.trust.revocations.serials()))
-    judged = (bar.device for bar in bars if bar.device.serial != own and bar.device.serial not in unknown)
-    others = [(device, liveness.of(device.serial)) for device in judged]
-    others.sort(key=lambda bar: (bar[1].is_active, bar[1].heard_ms or 0, bar[0].name))
-    named: list[Json] = [
-        {
-            "device": device.name,
-            "serial": f"{device.serial:x}",
-            "linked": device.serial in linked,
-            "active": evidence.is_active,
-            "heard_ms": evidence.heard_ms,
-            "silent_s": None if evidence.heard_ms is None else max(0, now_ms - evidence.heard_ms) // 1000,
-        }
-        for device, evidence in others[:STATUS_UNFINISHED_MAX]
-    ]
-    return {
-        "bars": len(others),
-        "named": named,
-        "unknown": len(find_unknown_registers(views, unknown)),
-        "run_twice": [bar.device.name for bar in bars if bar.runs_twice],
-    }
-
-
-def _disk_usage(directory: Path) -> int:
-    """Return the size in bytes of both stores and their auxiliary files."""
-    total = 0
-    for path in (path for name in (OWN_FILE, REPLICA_FILE) for path in directory.glob(f"{name}*")):
-        with suppress(FileNotFoundError):  # A WAL can disappear at any time.
-            total += path.stat().st_size
-    return total
-
-
-# -- Stopped devices -----------------------------------------------------------------------------------------------
-
-
-def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
-    """Compute the status of a stopped device from its files, read-only. Damage is a warning with `DAMAGE_CODE`."""
-    read_device_certificates(directory)  # Explains a directory that has no device.
-    return read_surviving_state(directory, partial(_stored_status, now_ms=now_ms))
-
-
-def _stored_status(state: StoredState, now_ms: int) -> dict[str, Json]:
-    directory, root, certificate = state.stores.directory, state.stores.root, state.certificate
-    at_risk, own_logs = MoneyAtRisk(), []
-    for log_id, log in sorted(state.own.items()):
-        lane, acknowledged_seq = state.geneses[log_id].lane, state.views.receipts.safe_seq(log_id)
-        own_logs.append(_own_log(OwnLogReplicas(log_id, log.branches[-1].head.seq, -1, -1, ()), lane, acknowledged_seq))
-        if lane is Lane.MONEY:
-            at_risk += sum_money_at_risk(state.own_entries(log_id, acknowledged_seq + 1))
-    own = _own_fields(at_risk, state.views.venue.currency(), now_ms, own_logs)
-    alerts = [Alert(DAMAGE_CODE, text, DAMAGE_ADVICE, blocking=True) for text in state.stores.problems]
-    alerts += quota_alerts(state.quotas, state.views.trust.revocations, certificate.serial)
-    alerts += revocation_alerts(certificate, state.views.trust.revocations, directory)
-    liveness = Liveness(state.views, certificate.serial, now_ms, None, state.views.open_bars.stamps())
-    viewpoint = Viewpoint(certificate, is_set_metered(directory), (), {}, state.settled_seq)
-    unknown = find_unknown_devices(state.views, liveness, viewpoint)
-    ledger: dict[str, Json] = {}
-    if Role.SETTLEMENT in certificate.roles:
-        for point in entry_points(group="tapmesh.status", name="settlement"):  # `mesh` does not import `gateway`.
-            ledger["settlement"], ledger_alerts = point.load()(directory, root, certificate)
-            alerts += ledger_alerts
-    return {
-        **_header(root, certificate, now_ms, running=False),
-        "zone": None,
-        "held": {"entries": state.entries, "logs": len(state.logs), "bytes": _disk_usage(directory), "digest": None},
-        **dict.fromkeys(("peers", "coming", "missing", "catch_up", "unverified_entries", "upstreams")),
-        "stopped": _stopped_readers(state.views),
-        "beyond_caps": None,
-        "carried": _courier_loads(state.views),
-        "open": _open_bars(state.views, certificate.serial, liveness, (), unknown, now_ms),
-        "own": own,
-        "warnings": alerts_json(alerts),
-        **night_fields(_stored_night(state, certificate)),
-        **ledger,
-    }
-
-
-def _stored_night(state: StoredState, certificate: DeviceCertificate) -> ReaderNight | None:
-    if not certificate.roles & SELLING:
-        return None
-    state.fold_money(certificate.serial)  # A sale since the checkpoint reopens the night.
-    return reader_night(state.views, certificate)

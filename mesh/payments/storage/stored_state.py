@@ -30,7 +30,7 @@ from mesh.progress import progress_counter, show_step
 from mesh.replication.frontier import Segment
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
-from mesh.shell.storage.loading import explain_log_damage
+from mesh.shell.storage.damage import explain_log_damage
 from mesh.shell.storage.replay import LogReplay, drop_shorter_copies, plan_replays, require_all_logs
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, StoredLog, forked_branches
 

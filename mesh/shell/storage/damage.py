@@ -11,6 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from mesh.advice import Advice
+from mesh.errors import PeerError
+from mesh.shell.storage.replay import LogReplay
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.alerts import Alert
@@ -95,3 +97,15 @@ def explain_replica_damage(path: Path) -> Iterator[None]:
             f"{error}. The file contains none of this device's own entries. "
             f"{Advice.REPLICA_DAMAGED.text(directory=path.parent)}"
         ) from error
+
+
+@contextmanager
+def explain_log_damage(replay: LogReplay, *, is_own: bool) -> Iterator[None]:
+    path = replay.store.path
+    with explain_own_damage(path) if is_own else explain_replica_damage(path):
+        try:
+            yield
+        except PeerError as error:
+            raise StoreDamaged(
+                f"{path}: log {replay.log.log_id.hex()} is corrupt ({error}); the file was not modified"
+            ) from error

@@ -4,8 +4,7 @@ Only the batches that the checkpoint does not cover are folded, which also valid
 is reported as `StoreDamaged`.
 """
 
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -17,8 +16,8 @@ from mesh.errors import PeerError
 from mesh.ports import Application
 from mesh.replication.events import Effect
 from mesh.replication.node import Node
-from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage
-from mesh.shell.storage.replay import LogReplay, ReplayableStore, drop_shorter_copies, plan_replays, require_all_logs
+from mesh.shell.storage.damage import explain_log_damage, explain_own_damage, explain_replica_damage
+from mesh.shell.storage.replay import ReplayableStore, drop_shorter_copies, plan_replays, require_all_logs
 from mesh.shell.storage.store_file import StoreDamaged
 
 
@@ -124,18 +123,6 @@ def replay_retained(
             application.fold_control(batch, geneses[log_id])
             effects += node.restore_control(batch)
     return effects
-
-
-@contextmanager
-def explain_log_damage(replay: LogReplay, *, is_own: bool) -> Iterator[None]:
-    path = replay.store.path
-    with explain_own_damage(path) if is_own else explain_replica_damage(path):
-        try:
-            yield
-        except PeerError as error:
-            raise StoreDamaged(
-                f"{path}: log {replay.log.log_id.hex()} is corrupt ({error}); the file was not modified"
-            ) from error
 
 
 def _load_revocations(device: LoadTarget, own: LoadableStore) -> list[Effect]:

@@ -9,6 +9,10 @@ _TIME_ERROR: Final = 5
 _TIMEX_BYTES_MAX: Final = 512
 
 
+def unix_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
 def is_kernel_synchronised() -> bool:
     """Return True if any NTP client, such as chrony, controls the clock. `ProtectClock=yes` forbids this query."""
     if sys.platform != "linux":

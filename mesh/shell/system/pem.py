@@ -1,17 +1,19 @@
 """PEM files as editors save them, with a byte order mark or in UTF-16, for libraries that expect ASCII."""
 
 import os
-import ssl
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from mesh.core.encoding import decode_text
 from mesh.limits import CERTIFICATE_BYTES_MAX
 from mesh.shell.system.files import read_file
+
+if TYPE_CHECKING:
+    import ssl
 
 PEM_BYTES_MAX: Final = 2 * CERTIFICATE_BYTES_MAX
 

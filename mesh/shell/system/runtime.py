@@ -18,6 +18,8 @@ from typing import Final, Protocol, cast
 
 import trio
 
+from mesh.shell.system.clock import unix_ms
+
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
@@ -61,10 +63,6 @@ def _start_beside(work: Callable[[], None]) -> Callable[[], None]:
 def first_error(error: BaseException) -> BaseException:
     """Unwrap the exception groups that nurseries add."""
     return first_error(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error
-
-
-def unix_ms() -> int:
-    return time.time_ns() // 1_000_000
 
 
 def _monotonic_us() -> int:

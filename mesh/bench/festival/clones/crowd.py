@@ -19,7 +19,7 @@ from mesh.bench.festival.venue import Venue
 from mesh.core.chain import encode_batch
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.entries.rules import RULES_LATEST, encode_rules
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 _UPLOAD_INTERVAL_S: Final = 1.0
 

@@ -34,7 +34,7 @@ from mesh.limits import AMOUNT_MINOR_MAX, STANDINGS_INTERVAL_S
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.shell.identity.signers import LogSigner
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 SERVER: Final = "server"
 CARRIER: Final = "carrier"

@@ -15,7 +15,7 @@ from mesh.office.venue import create_venue
 from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.payments.views.lists.stock import StockLevel
 from mesh.shell.identity.authority import open_authority
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 from tests.support.devices.replicas import OFFLINE, store_logs
 from tests.support.guest_page import OfficeVenue
 from tests.support.menu import MENU, TICKED, MenuTable

@@ -24,7 +24,7 @@ from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest
 from mesh.payments.running.device import QuotaExhausted, open_device
-from mesh.payments.service.status import status_on_disk
+from mesh.payments.service.stored_status import status_on_disk
 from mesh.payments.views.config.causal_closure import ExclusionReason, causal_closure
 from mesh.replication.anti_entropy import bucket_logs
 from mesh.replication.frontier import Frontier

@@ -21,8 +21,9 @@ from mesh.payments.entries.end import EndBody, UnfinishedTap
 from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.payments.running.device import open_device
 from mesh.payments.service import status_socket
-from mesh.payments.service.status import StatusReporter, status_on_disk
+from mesh.payments.service.status import StatusReporter
 from mesh.payments.service.status_text import LINE_CHARS, format_status
+from mesh.payments.service.stored_status import status_on_disk
 from mesh.replication.events import BatchImported
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from tests.support.deadline import DEADLINE_S

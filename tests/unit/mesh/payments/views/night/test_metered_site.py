@@ -18,8 +18,9 @@ from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formatting.night import night_lines
 from mesh.payments.running.device import open_device
 from mesh.payments.service.night import open_holdings, read_night
-from mesh.payments.service.status import StatusReporter, status_on_disk
+from mesh.payments.service.status import StatusReporter
 from mesh.payments.service.status_text import format_status
+from mesh.payments.service.stored_status import status_on_disk
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.network import Observer
