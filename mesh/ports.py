@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
 from typing import Protocol
 
 from mesh.core.chain import EntryBatch, Genesis, KnownHead, PackedBatch
@@ -11,6 +10,7 @@ from mesh.core.entry import Position
 from mesh.core.revocation import RevocationStatement
 from mesh.core.signing import Contents, Domain
 from mesh.core.tables import Tables
+from mesh.frozen import frozen
 from mesh.replication.close_reasons import CloseReason
 from mesh.replication.contacts import Contact
 from mesh.replication.events import Serve
@@ -103,7 +103,7 @@ class Signer(StatementSigner, EntrySigner, Protocol):
     """A thread-safe holder of a device's log key, in a file or a PKCS#11 token. Never exposes the private key."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Chunk:
     """An encoded batch of `count` entries that ends just before `next_seq`.
 

@@ -14,7 +14,7 @@ Timestamps are only the author's claim, and are never compared with a clock.
 
 import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final, cast
 
 import cbor2
@@ -33,6 +33,7 @@ from mesh.core.entry import (
 )
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
+from mesh.frozen import frozen
 from mesh.limits import (
     BATCH_BYTES_MAX,
     BATCH_ENTRIES_MAX,
@@ -67,7 +68,7 @@ class BadGenesis(PeerError):
     """Entry 0 of a log is not a genesis of this venue."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KnownHead:
     """The last entry of a log. A genesis lists these for its device's earlier logs."""
 
@@ -80,7 +81,7 @@ class KnownHead:
         return [self.log_id, self.seq, self.id]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Genesis:
     """The parsed entry 0 of a log, which identifies its author and lane."""
 
@@ -94,7 +95,7 @@ class Genesis:
     """When the log was opened, by its author's clock."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PackedBatch:
     """A batch without its decoded fields, to save memory while it waits to be written."""
 
@@ -106,7 +107,7 @@ class PackedBatch:
     blob: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class EntryBatch:
     """Consecutive entries of one log, with validated hash links. `entries`, `fields` and `ids` are parallel."""
 

@@ -4,13 +4,14 @@ A `link` is the id of a connection to an authenticated peer, assigned by the cal
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
 from mesh.core.quota import Usage
 from mesh.core.revocation import RevocationStatement
+from mesh.frozen import frozen
 from mesh.limits import HOPS_MAX
 from mesh.replication.close_reasons import CloseReason
 from mesh.replication.contacts import Contact
@@ -20,7 +21,7 @@ from mesh.replication.messages import Clock
 # -- Events --------------------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LinkUp:
     """A peer completed the TLS handshake with a certificate of this venue. The node closes it if that is revoked."""
 
@@ -28,7 +29,7 @@ class LinkUp:
     peer: DeviceCertificate
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Received:
     """Bytes arrived on a link, in order."""
 
@@ -36,28 +37,28 @@ class Received:
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LinkSlow:
     """The transport measures long delays on a link. Repeated for as long as that lasts."""
 
     link: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LinkDown:
     """A connection ended."""
 
     link: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class OwnAppended:
     """This device appended entries to one of its own logs, and fsync has returned."""
 
     run: EntryBatch
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Located:
     """The store resolved the locator of a :class:`Serve`.
 
@@ -70,7 +71,7 @@ class Located:
     after: Position | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ReadBackDone:
     """The result of a :class:`ReadBack`: one list of raw entries per requested range, or none after damage."""
 
@@ -78,7 +79,7 @@ class ReadBackDone:
     entries: Sequence[Sequence[bytes]]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SignatureFailed:
     """Background verification found a bad signature. A valid later entry links to it, so the author is at fault."""
 
@@ -86,14 +87,14 @@ class SignatureFailed:
     seq: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Stored:
     """Fsync has returned for these (log id, seq) prefixes of other devices' logs."""
 
     heights: tuple[tuple[bytes, int], ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class BatchImported:
     """A batch was imported from a file. The caller has validated it and verified every signature."""
 
@@ -101,19 +102,19 @@ class BatchImported:
     run: EntryBatch
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RevocationImported:
     """A verified revocation arrived outside a log."""
 
     statement: RevocationStatement
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Tick:
     """The node's deadline has passed."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ZoneChanged:
     """The device moved to another zone, which closes all its links."""
 
@@ -139,7 +140,7 @@ type Event = (
 # -- Effects -------------------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Send:
     """Write bytes to a link, in order."""
 
@@ -147,7 +148,7 @@ class Send:
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Close:
     """Close a link. `blame_peer` is True for a protocol violation."""
 
@@ -156,7 +157,7 @@ class Close:
     blame_peer: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Serve:
     """Transfer segments of a log to a peer.
 
@@ -179,7 +180,7 @@ class Serve:
     """True for a few entries that have just arrived here. They overtake the backlogs of other logs."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Accepted:
     """Store a valid batch under `branch`, unless it is already `on_disk`, and apply it to the views.
 
@@ -195,7 +196,7 @@ class Accepted:
     signatures_verified: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Relabel:
     """Move the stored batches of a detached segment to branch `into`, whose head has reached it."""
 
@@ -204,7 +205,7 @@ class Relabel:
     into: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Attached:
     """Record that a detached segment has turned out to be a fork of branch `parent`."""
 
@@ -213,7 +214,7 @@ class Attached:
     parent: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ReadBack:
     """Read ranges (`pieces`) of consecutive segments from the store, and reply with :class:`ReadBackDone`."""
 
@@ -222,7 +223,7 @@ class ReadBack:
     pieces: tuple[tuple[Segment, ...], ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class AppendProof:
     """Append a fork proof (body of a FORK_PROOF entry) to this device's own control log."""
 
@@ -230,7 +231,7 @@ class AppendProof:
     body: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LogUntrusted:
     """A log has a fork or bad signature at `from_seq`. It is untrusted from there until a revocation resolves it."""
 
@@ -238,14 +239,14 @@ class LogUntrusted:
     from_seq: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Revoked:
     """A new revocation arrived. Store it in own.db and apply it to the views."""
 
     statement: RevocationStatement
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PeerPlan:
     """A peer announced the size of a transfer. Used only to display progress."""
 
@@ -255,7 +256,7 @@ class PeerPlan:
     bytes: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PeerReady:
     """The peer's hello was accepted, and replication starts on this link."""
 
@@ -263,7 +264,7 @@ class PeerReady:
     peer: DeviceCertificate
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class FlushRequested:
     """A peer waits until the accepted entries are durable (:mod:`.flush`). Only the library asks and answers."""
 
@@ -271,21 +272,21 @@ class FlushRequested:
     number: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LogReleased:
     """A log has left the hold-back queue, and may be delivered."""
 
     log_id: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class InSync:
     """Both ends of a link store the same entries. Emitted each time the link has caught up."""
 
     link: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ContactsReceived:
     """Pass a peer's contacts to the address book."""
 
@@ -293,7 +294,7 @@ class ContactsReceived:
     contacts: tuple[Contact, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ClockReceived:
     """Pass a peer's time to the application. Replication does not use it."""
 
@@ -301,7 +302,7 @@ class ClockReceived:
     sender: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Note:
     """A diagnostic message for the operator."""
 

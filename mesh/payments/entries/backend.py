@@ -4,13 +4,14 @@ Every device stores them, so they contain no path, credential or response body.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntFlag, StrEnum
 from typing import Final, TypeGuard
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
+from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, TIME_MS_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_bytes_of, is_int_in
@@ -49,7 +50,7 @@ class Condition(IntFlag):
     DOWN = 16
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RejectedEvent:
     tag: bytes
     type: str
@@ -62,7 +63,7 @@ class RejectedEvent:
         return self.tag.hex()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class BackendProgress:
     """How far one device has come with one backend."""
 
@@ -137,7 +138,7 @@ class BackendAction(StrEnum):
     REMOVE = "remove"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class BackendRequest:
     backend: bytes
     action: str

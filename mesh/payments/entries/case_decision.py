@@ -11,13 +11,14 @@ Taps are named by the hash prefix of the record that they wrote, because a dupli
 
 import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import IntEnum
 from typing import Any, Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
+from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_bytes_of, is_int_in
@@ -38,7 +39,7 @@ class CaseAction(IntEnum):
     UNBLOCK = 2
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class CaseDecision:
     card: bytes
     consumed: bytes

@@ -4,10 +4,11 @@ Serial numbers are decimal strings, amounts are in minor units, and times are Un
 device that signed them. Signs of life are converted to the observer's clock (docs/spec/heartbeat.md).
 """
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import Final
 
+from mesh.frozen import frozen
 from mesh.payments.views.giveaways.view import GiveawayTotal
 from mesh.payments.views.night.backend_status import BackendStatus
 from mesh.payments.views.wristbands.risk import Risk
@@ -43,7 +44,7 @@ class ScopeKind(StrEnum):
     CORRECTIONS = "corrections"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Problem:
     code: str
     """A stable identifier for programs, such as "silent" or "drawer_difference"."""
@@ -59,7 +60,7 @@ class Problem:
     """Identifies the device if the problem can outlast it, because its replacement has the same name."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Contact:
     """The last time that another device or a courier's phone reached a device."""
 
@@ -68,7 +69,7 @@ class Contact:
     time_ms: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Presence:
     """The evidence that a device is running."""
 
@@ -92,7 +93,7 @@ class Presence:
         return self.is_active or self.awaits_courier
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class DeviceMoney:
     """The money that one selling device has recorded within the report's scope.
 
@@ -113,7 +114,7 @@ class DeviceMoney:
     """As in `NightFigures`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SellingDevice:
     name: str
     serial: str
@@ -151,7 +152,7 @@ class SellingDevice:
         return not self.presence.is_connected
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Gateway:
     """A device that forwards entries to the ledger, or is enrolled to do so."""
 
@@ -177,7 +178,7 @@ class Gateway:
         return self.unforwarded_entries if self.presence.is_active else None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Link:
     """A connection between two devices, by their serial numbers."""
 
@@ -188,7 +189,7 @@ class Link:
     reported_ms: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Courier:
     """A staff phone or a courier device."""
 
@@ -202,7 +203,7 @@ class Courier:
     """True if it is a courier device with a live link."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MoneyPlaces:
     """The money within the report's scope.
 
@@ -225,7 +226,7 @@ class MoneyPlaces:
     """The credits that each of the four places deducts."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class EventTotals:
     """The event's amounts at risk and lost, and the others that reconcile `MoneyPlaces` with the top-ups.
 
@@ -251,7 +252,7 @@ class EventTotals:
     """The unspent allowances, which are on wristbands but not owed to guests."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class AdjustedTotals:
     """The sums of managers' adjustments. The first two are limited to the report's scope, and in `MoneyPlaces` too."""
 
@@ -264,7 +265,7 @@ class AdjustedTotals:
     """The allowances that were accepted, less those voided. `sales_minor` deducts them."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Drawer:
     """One shift of a register's cash drawer. The last three fields are None until it is counted."""
 
@@ -282,7 +283,7 @@ class Drawer:
         return self.expected_minor < 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Loss:
     """An amount that the venue bears, or that waits in suspense."""
 
@@ -296,7 +297,7 @@ class Loss:
     device: str | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class CaseTap:
     device: str
     time_ms: int
@@ -305,7 +306,7 @@ class CaseTap:
     is_top_up_void: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Case:
     """A double spend, as `tapmesh cases list` shows it."""
 
@@ -324,7 +325,7 @@ class Case:
         return Risk(self.at_risk_minor, self.lost_minor)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PendingUpdate:
     type: str
     """One of "block", "revocation", "fork", "decision", "reissue" and "ticket"."""
@@ -334,7 +335,7 @@ class PendingUpdate:
     """True if no open bar of the zone is known to have it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ZoneBacklog:
     """The urgent updates that the open `bars` of a zone are not known to have (docs/spec/updates.md)."""
 
@@ -343,7 +344,7 @@ class ZoneBacklog:
     updates: tuple[PendingUpdate, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class CourierStop:
     """A place that is cut off or lacks an update (docs/spec/updates.md)."""
 
@@ -360,7 +361,7 @@ class CourierStop:
     """The most that the copies of one wristband can spend there; None unless it is cut off."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class TapLatency:
     """The duration of approved taps at all readers."""
 
@@ -373,7 +374,7 @@ class TapLatency:
     """The reader with the highest p99."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Observer:
     """The device whose entries the report is based on."""
 
@@ -386,13 +387,13 @@ class Observer:
     """True if a problem says that it has no recent updates, so that the report may be out of date."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class EarlierNight:
     night: int
     is_complete: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NightFigures:
     """The stored sales less refunds, and top-ups less payouts, of one night."""
 
@@ -408,7 +409,7 @@ class NightFigures:
         return self.sales_minor + self.credits_minor
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NightReport:
     venue: str
     currency: str

@@ -2,10 +2,11 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from mesh.core.text import printable
+from mesh.frozen import frozen
 from mesh.messages import Number, _
 from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.definition import DisplayValue
@@ -36,7 +37,7 @@ CREDIT_LABELS: Final[Mapping[CreditReason, str]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ReportHeading:
     """The register's name and history, and formatters for times and cashiers."""
 
@@ -51,7 +52,7 @@ class ReportHeading:
     """The totals of earlier registers with this name, which the perpetual totals include; None for the first."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ReportRow:
     """A translated row before layout. `label` includes its indentation, and `remark` follows the cells."""
 
@@ -95,7 +96,7 @@ def z_report_sections(
     return list(filter(None, map(list, sections)))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Sections:
     """The sections of a report. One that has nothing to show yields no rows."""
 

@@ -14,6 +14,7 @@ from mesh.core.entry import Entry
 from mesh.core.kinds import SELLING, Kind
 from mesh.core.text import format_count
 from mesh.errors import LocalError
+from mesh.frozen import frozen
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.giveaway import Giveaway, decode_giveaway
 from mesh.payments.entries.table import validation_error
@@ -43,7 +44,7 @@ class UnknownRegister(LocalError):
     """No register of that name is known here."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ReportedDay:
     """A business day with its computed totals, its signed totals (None while it is open) and its receipt lines."""
 
@@ -56,7 +57,7 @@ class ReportedDay:
     """True if `day` and `lines` leave out the entries of other nights."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RegisterJournal:
     """A register's business days, oldest first."""
 
@@ -83,7 +84,7 @@ class RegisterJournal:
             yield f"Z {z} was made after a restore and lacks some earlier transactions. These figures include them."
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RegisterJournals:
     """Journals with the context needed to display them."""
 
@@ -93,7 +94,7 @@ class RegisterJournals:
     """The names of current and former cashiers by number."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SourceLog:
     log_id: bytes
     genesis: Genesis
@@ -107,7 +108,7 @@ class SourceLog:
         return found
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class JournalSource:
     """The logs that a report is based on. `name` stands for their location in messages."""
 

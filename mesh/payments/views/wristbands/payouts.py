@@ -26,6 +26,7 @@ from typing import Any, NamedTuple
 from mesh.core.kinds import Kind
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
+from mesh.frozen import frozen
 from mesh.payments.entries.bank_payout import (
     BankPayout,
     PayoutCorrection,
@@ -56,7 +57,7 @@ class EntryPosition(NamedTuple):
     entry_id: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SignedPayout:
     body: BankPayout
     id: bytes
@@ -80,7 +81,7 @@ class SignedPayout:
         return self.state in {PayoutState.CANCELLED, PayoutState.RETURNED}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SignedRelease:
     body: PayoutRelease
     log: int

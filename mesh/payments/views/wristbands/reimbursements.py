@@ -20,9 +20,10 @@ From rules version 4 a claim follows the taps that it disputes, even if the doub
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from mesh.core.kinds import Kind
+from mesh.frozen import frozen
 from mesh.payments.entries.case_decision import CaseDecision
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.top_up_credit import TopUpCredit
@@ -68,7 +69,7 @@ def _is_recognised(claim: ReimbursementClaim, rules: Rules) -> bool:
     }[Kind(claim.kind)]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SpendBranch:
     """A branch of a double spend: its first tap, followed by all descendants."""
 

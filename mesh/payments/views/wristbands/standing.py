@@ -1,12 +1,13 @@
 """Results of querying the wristband view: whether a wristband may pay, and the double spends that block it."""
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
 
 from mesh.core.kinds import Operation
+from mesh.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class TapRef:
     """The log position and effect of a tap: enough to display it and to fetch its entry as evidence."""
 
@@ -22,7 +23,7 @@ class TapRef:
     """Hash prefix of the record that the tap wrote."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Conflict:
     """A double spend: two or more distinct valid taps that consumed the same record of one wristband."""
 
@@ -42,7 +43,7 @@ class WristbandStatus(Enum):
     HELD = "held"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class WristbandStanding:
     """The known reasons to decline a wristband that presents a particular record."""
 
