@@ -7,11 +7,13 @@ and a broken subcommand does not affect the others.
 import sys
 from collections.abc import Mapping
 from importlib.metadata import EntryPoint, entry_points
+from pathlib import Path
 from typing import Any, Final
 
 import click
 
 from mesh.commands.help import COMMANDS_BY_ROLE, with_examples
+from mesh.commands.help_pages import HELP_PAGES_FILE, find_help_command
 from mesh.commands.output import exit_on_error
 from mesh.commands.progress import progress_on_terminal
 from mesh.errors import LocalError
@@ -27,11 +29,30 @@ _REINSTALL: Final = "The other commands still work; reinstall tapmesh with its d
 
 
 class LazyGroup(click.Group):
-    """A click group that loads its commands from entry points. `found` overrides the installed ones, by name."""
+    """A click group that loads its commands from entry points.
 
-    def __init__(self, *arguments: Any, found: Mapping[str, EntryPoint] | None = None, **options: Any) -> None:
+    `found` overrides the installed ones, by name. The commands in `help_pages` print their help without being loaded.
+    """
+
+    def __init__(
+        self,
+        *arguments: Any,
+        found: Mapping[str, EntryPoint] | None = None,
+        help_pages: Path | None = None,
+        **options: Any,
+    ) -> None:
         super().__init__(*arguments, **options)
         self._points = found
+        self._help_pages = help_pages
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        *words, last = args
+        wants_help = last in ctx.help_option_names and _is_supported(args[0])
+        if wants_help and self._help_pages and (command := find_help_command(self._help_pages, words)):
+            return command.name, command, [last]
+        return super().resolve_command(ctx, args)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return sorted({*self.commands, *self._entry_points()})
@@ -41,7 +62,7 @@ class LazyGroup(click.Group):
         point = self._entry_points().get(cmd_name)
         if point is None:
             return super().get_command(ctx, cmd_name)
-        if sys.platform != "linux" and cmd_name in _LINUX_COMMANDS:
+        if not _is_supported(cmd_name):
             return _placeholder_command(cmd_name, "needs Linux", "Run it on a board or another Linux machine.")
         try:
             with importing_without_collection():
@@ -91,6 +112,10 @@ class LazyGroup(click.Group):
         return self._points
 
 
+def _is_supported(name: str) -> bool:
+    return sys.platform == "linux" or name not in _LINUX_COMMANDS
+
+
 def _disable_summary_truncation(command: click.Command) -> None:
     """Make command lists wrap each first sentence. Click truncates it unless `short_help` is set."""
     command.short_help = command.get_short_help_str(limit=sys.maxsize)
@@ -108,7 +133,11 @@ def _placeholder_command(name: str, problem: str, remedy: str) -> click.Command:
     return click.Command(name, callback=fail, params=[arguments], context_settings=settings, short_help=problem)
 
 
-@click.group(cls=LazyGroup, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
+@click.group(
+    cls=LazyGroup,
+    help_pages=HELP_PAGES_FILE,
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
+)
 @click.version_option(VERSION, prog_name="tapmesh")
 def main() -> None:
     """Offline-first NFC wristband payments for festivals.

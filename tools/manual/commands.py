@@ -1,6 +1,10 @@
-"""The reference of commands, from their `--help`: an index with the common options, and a page for each group."""
+"""The reference of commands, from their `--help`: an index with the common options, and a page for each group.
+
+:func:`render_help_pages` stores the same texts for `--help` itself.
+"""
 
 import inspect
+import json
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, NamedTuple
@@ -9,6 +13,7 @@ import click
 
 from mesh.cli import main as tapmesh
 from mesh.commands.help import COMMANDS_BY_ROLE
+from mesh.commands.help_pages import HelpPage
 from tools.manual.markdown import code, escape, page, table
 
 _COMMON_FROM: Final = 4
@@ -23,6 +28,10 @@ Each command names those of these options that it takes. If it gives one another
 class _Option(NamedTuple):
     flags: str
     meaning: str
+
+
+def _root() -> click.Context:
+    return click.Context(tapmesh, info_name="tapmesh", **tapmesh.context_settings)
 
 
 def _walk(context: click.Context) -> Iterator[click.Context]:
@@ -83,7 +92,7 @@ def _describe(context: click.Context, common: Collection[_Option]) -> Iterator[s
 
 def render() -> dict[str, str]:
     """Return the pages by file name."""
-    root = click.Context(tapmesh, info_name="tapmesh")
+    root = _root()
     common = _find_common_options(_walk(root))
     pages, groups = {}, []
     for role, summaries in COMMANDS_BY_ROLE.items():
@@ -97,3 +106,23 @@ def render() -> dict[str, str]:
     common_options = ("## Common options", _COMMON_OPTIONS, _option_table(common))
     index = page("Commands", _INTRODUCTION, table(("Group", "Commands"), groups), *common_options)
     return {"README.md": index, **pages}
+
+
+def _help_page(context: click.Context) -> HelpPage:
+    command = context.command
+    options = [option for option in command.get_params(context) if isinstance(option, click.Option)]
+    tables = {"Options": dict(record for option in options if (record := option.get_help_record(context)))}
+    if subcommands := [other for other in _walk(context) if other.parent is context]:
+        tables["Commands"] = {other.info_name: other.command.short_help for other in subcommands}
+    return HelpPage(
+        usage=command.collect_usage_pieces(context), text=command.help, tables=tables, epilog=command.epilog
+    )
+
+
+def render_help_pages() -> str:
+    """Return the contents of `HELP_PAGES_FILE`."""
+    root = _root()
+    names = sorted(name for summaries in COMMANDS_BY_ROLE.values() for name in summaries)
+    commands = [command for name in names for command in _walk(_enter(root, name))]
+    pages = {command.command_path.removeprefix("tapmesh "): _help_page(command) for command in commands}
+    return json.dumps(pages, indent=1, ensure_ascii=False) + "\n"

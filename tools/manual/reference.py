@@ -1,9 +1,10 @@
-"""`make reference`: write docs/reference from the code. The pages are committed, and a test keeps them current."""
+"""`make reference`: write docs/reference and the help pages from the code. Tests keep the committed files current."""
 
 import shutil
 from pathlib import Path
 from typing import Final
 
+from mesh.commands.help_pages import HELP_PAGES_FILE
 from tools.environment import TREE
 from tools.manual import commands, monitoring, settings
 
@@ -21,6 +22,7 @@ def render() -> dict[Path, str]:
 
 def main() -> None:
     pages = render()
+    HELP_PAGES_FILE.write_text(commands.render_help_pages(), encoding="utf-8")
     shutil.rmtree(DIRECTORY, ignore_errors=True)
     for path, text in pages.items():
         path.parent.mkdir(parents=True, exist_ok=True)
