@@ -20,7 +20,6 @@ from mesh.errors import LocalError
 from mesh.redaction import redact, redact_address
 from mesh.shell.system.garbage_collector import importing_without_collection
 from mesh.shell.system.process import write_utf8
-from mesh.version import VERSION
 
 COMMANDS_GROUP: Final = "tapmesh.commands"
 _LINUX_COMMANDS: Final = frozenset({"bench", "board", "selftest", "sim"})
@@ -133,12 +132,18 @@ def _placeholder_command(name: str, problem: str, remedy: str) -> click.Command:
     return click.Command(name, callback=fail, params=[arguments], context_settings=settings, short_help=problem)
 
 
+def _version_text(_context: click.Context) -> str:
+    from mesh.version import VERSION  # noqa: PLC0415 - parsing the metadata would slow down every command
+
+    return f"tapmesh, version {VERSION}"
+
+
 @click.group(
     cls=LazyGroup,
     help_pages=HELP_PAGES_FILE,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
-@click.version_option(VERSION, prog_name="tapmesh")
+@click.custom_version_option(_version_text)
 def main() -> None:
     """Offline-first NFC wristband payments for festivals.
 

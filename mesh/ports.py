@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from mesh.core.chain import EntryBatch, Genesis, KnownHead, PackedBatch
 from mesh.core.entry import Position
@@ -13,8 +13,10 @@ from mesh.core.tables import Tables
 from mesh.frozen import frozen
 from mesh.replication.close_reasons import CloseReason
 from mesh.replication.contacts import Contact
-from mesh.replication.events import Serve
 from mesh.replication.frontier import Segment
+
+if TYPE_CHECKING:  # Commands that only read a store need no replication events or messages.
+    from mesh.replication.events import Serve
 
 
 class Application(Protocol):

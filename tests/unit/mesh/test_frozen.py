@@ -4,11 +4,13 @@ import copy
 import inspect
 import pickle
 from dataclasses import FrozenInstanceError, asdict, dataclass, field, fields, is_dataclass, replace
+from importlib import import_module
 from typing import ClassVar
 
 import pytest
 
 from mesh.frozen import frozen, generate_deferred_methods
+from tests.support.paths import TREE
 
 STANDARD = dataclass(frozen=True, slots=True)
 
@@ -147,3 +149,13 @@ def test_methods_are_generated_only_when_needed_or_requested():
     assert (generated(used), generated(unused)) == ({"__init__"}, set())
     generate_deferred_methods()
     assert generated(used) == generated(unused) == {"__init__", "__eq__", "__repr__"}
+
+
+@pytest.mark.full
+def test_every_frozen_class_of_the_product_is_a_valid_dataclass():
+    """`dataclass` refuses a mutable default, for example, but sees a `@frozen` class only when it generates methods."""
+    paths = [path for package in ("mesh", "reader", "gateway") for path in (TREE / package).rglob("*.py")]
+    users = [path.relative_to(TREE).with_suffix("") for path in paths if b"\n@frozen\n" in path.read_bytes()]
+    modules = {module.__name__: module for module in (import_module(".".join(path.parts)) for path in users)}
+    generate_deferred_methods()
+    assert inspect.isfunction(vars(modules["mesh.replication.events"].Send)["__eq__"])

@@ -2,9 +2,24 @@
 
 import sys
 
+import pytest
 import trio
 
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.service.status_socket import serve_status
+from mesh.payments.views.config.automerge_document import make_initial_change
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import LogWriter, Venue
+from tests.support.rules import make_config
+
+ONLY_FOR_RUNNING = {
+    *"asyncio concurrent logging ssl trio zeroconf".split(),
+    *"mesh.payments.running.device mesh.replication.node mesh.shell.devices mesh.shell.net mesh.web reader".split(),
+}
+ONLY_FOR_OTHER_COMMANDS = {
+    *"babel httpx2 jinja2 rich.console".split(),
+    *"gateway.settlement mesh.office.manager mesh.payments.archive mesh.payments.doctor".split(),
+}
 
 
 async def loaded_by(*arguments):
@@ -25,7 +40,22 @@ async def test_status_of_a_running_device_loads_no_view_and_no_slow_library(tmp_
     assert not modules & {"apsw", "cbor2", "cryptography", "mesh.payments.views", "mesh.replication", "trio"}
 
 
-async def test_report_loads_neither_a_running_device_nor_the_night_report():
-    _, modules = await loaded_by("report", "--help")
-    assert "mesh.commands.report" in modules
-    assert not modules & {"mesh.payments.running", "mesh.payments.views.night.assemble", "trio"}
+@pytest.mark.parametrize(
+    ("command", "printed", "unused"),
+    [
+        ("status", "Bar A", {"mesh.payments.views.night.assemble"}),
+        ("report", "No sales.", {"mesh.payments.views.night.assemble", "mesh.replication.events", "mesh.version"}),
+        ("night show", "Bar A", {"mesh.replication.events", "mesh.version"}),
+    ],
+)
+async def test_reading_a_stopped_device_loads_only_its_stores_and_views(tmp_path, command, printed, unused):
+    venue = Venue()
+    office = LogWriter(venue.device("office", Role.MANAGER), Lane.CONTROL)
+    office.append(Kind.VENUE_CHANGE, make_initial_change(office.log_id, make_config("Field", zones=("field",))))
+    bar = LogWriter(venue.device("Bar A", Role.READER))
+    directory = bar.device.write_directory(tmp_path / "bar")
+    store_logs(directory, office, bar)
+
+    text, modules = await loaded_by(*command.split(), directory)
+    assert printed in text
+    assert not modules & (ONLY_FOR_RUNNING | ONLY_FOR_OTHER_COMMANDS | unused)
