@@ -61,7 +61,7 @@ class _FrozenClass:
         namespace |= {"__slots__": tuple(self._hints), "__setattr__": _refuse_change, "__delattr__": _refuse_change}
         self.cls: type[Any] = type(declared.__name__, declared.__bases__, namespace)
 
-    def generate(self, name: str) -> None:
+    def provide(self, name: str) -> None:
         uses_field_options = any(isinstance(value, Field) for value in self._body.values())
         if name == "__init__" and not uses_field_options:
             setattr(self.cls, name, self._compile_init())
@@ -97,7 +97,7 @@ class _Placeholder:
         self._name = name
 
     def __get__(self, instance: object, owner: type) -> object:
-        self._frozen_class.generate(self._name)
+        self._frozen_class.provide(self._name)
         attribute = vars(self._frozen_class.cls)[self._name]
         return attribute.__get__(instance, owner) if isinstance(attribute, FunctionType) else attribute
 
