@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
 from mesh.core.chain import EntryBatch, Genesis, KnownHead, PackedBatch
@@ -10,7 +11,6 @@ from mesh.core.entry import Position
 from mesh.core.revocation import RevocationStatement
 from mesh.core.signing import Contents, Domain
 from mesh.core.tables import Tables
-from mesh.frozen import frozen
 from mesh.replication.close_reasons import CloseReason
 from mesh.replication.contacts import Contact
 from mesh.replication.frontier import Segment
@@ -105,7 +105,7 @@ class Signer(StatementSigner, EntrySigner, Protocol):
     """A thread-safe holder of a device's log key, in a file or a PKCS#11 token. Never exposes the private key."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Chunk:
     """An encoded batch of `count` entries that ends just before `next_seq`.
 

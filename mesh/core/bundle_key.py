@@ -27,7 +27,6 @@ from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import SELLING, Role
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import BUNDLE_BOXES_PER_ENTRY_MAX, BUNDLE_GENERATION_MAX, ENTRY_BODY_BYTES_MAX
 
 BUNDLE_KEY_VERSION: Final = 1
@@ -59,7 +58,7 @@ class KeyName:
     key_id: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SealedKeys:
     """The parsed body of one entry: sealed boxes by the recipient's certificate serial."""
 

@@ -17,6 +17,7 @@ Validity dates are ignored, because devices boot without a clock. Trust ends onl
 
 import hashlib
 import re
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -31,7 +32,6 @@ from mesh.core.codec import Value, decode, encode
 from mesh.core.device_name import check_device_name
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import CERTIFICATE_BYTES_MAX, CERTIFICATE_ROLES_MAX
 
 BINDING_OID: Final = x509.ObjectIdentifier("2.25.135659146443093880262595286185255167780")
@@ -113,7 +113,7 @@ class SignedQuota(NamedTuple):
     size_bytes: int | None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class VenueRoot:
     """The trust anchor of one event. `venue_id` is the SHA-256 of its DER. Its private key is never replicated."""
 
@@ -146,7 +146,7 @@ class VenueRoot:
         return _grouped(self.venue_id.hex()[:16])
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class DeviceCertificate:
     """A validated device certificate. `link_key` and `log_key` are raw 32-byte Ed25519 public keys."""
 

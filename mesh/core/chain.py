@@ -14,7 +14,7 @@ Timestamps are only the author's claim, and are never compared with a clock.
 
 import hashlib
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final, cast
 
 import cbor2
@@ -33,7 +33,6 @@ from mesh.core.entry import (
 )
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import (
     BATCH_BYTES_MAX,
     BATCH_ENTRIES_MAX,
@@ -68,7 +67,7 @@ class BadGenesis(PeerError):
     """Entry 0 of a log is not a genesis of this venue."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class KnownHead:
     """The last entry of a log. A genesis lists these for its device's earlier logs."""
 
@@ -81,7 +80,7 @@ class KnownHead:
         return [self.log_id, self.seq, self.id]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Genesis:
     """The parsed entry 0 of a log, which identifies its author and lane."""
 
@@ -95,7 +94,7 @@ class Genesis:
     """When the log was opened, by its author's clock."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PackedBatch:
     """A batch without its decoded fields, to save memory while it waits to be written."""
 
@@ -107,7 +106,7 @@ class PackedBatch:
     blob: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class EntryBatch:
     """Consecutive entries of one log, with validated hash links. `entries`, `fields` and `ids` are parallel."""
 

@@ -22,7 +22,6 @@ import nacl.exceptions
 
 from mesh.core.codec import NotCanonical, TooLarge, Value, decode_array, encode
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_BYTES_MAX, ENTRY_KIND_MAX, ENTRY_SEQ_MAX, TIME_MS_MAX
 
 ENTRY_VERSION: Final = 1
@@ -45,7 +44,7 @@ class BadSignature(PeerError):
     """The signature does not verify under the log's key."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Entry:
     """A decoded entry. `data` is the exact bytes, payload and signature; everything else is read from them."""
 

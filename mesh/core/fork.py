@@ -4,12 +4,13 @@ The body is ``[genesis, entry, entry]``. The genesis carries the author's certif
 venue root. The entries are sorted by id, so that every node builds the same bytes from the same evidence.
 """
 
+from dataclasses import dataclass
+
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.codec import decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES, decode_entry, entry_id, verify_signature
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX
 
 
@@ -17,7 +18,7 @@ class NotAFork(PeerError):
     """The entries do not prove equivocation."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ForkProof:
     """Evidence that the key of `log_id` signed two different entries at `seq`."""
 

@@ -5,7 +5,7 @@ covered range by the id of its last entry, so a checkpoint is valid for any stor
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from mesh.core.chain import EntryBatch, Genesis
@@ -13,7 +13,6 @@ from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import charged_bytes
 from mesh.core.tables import Table
-from mesh.frozen import frozen
 from mesh.ports import Application
 from mesh.replication.frontier import Branch, Frontier
 
@@ -21,7 +20,7 @@ _BULK_BYTES_PER_ENTRY: Final = 200
 """This much of a bulk entry takes about as long to fold as an ordinary entry."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CoveredLog:
     """A log's branches when the checkpoint was taken, and the bytes that they count towards the author's quota."""
 

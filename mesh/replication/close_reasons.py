@@ -1,11 +1,11 @@
 """Why a link closed. A `Bye` carries the cause as text, which the peer parses, so that text never changes."""
 
 import re
+from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
 from mesh.core.text import printable
-from mesh.frozen import frozen
 
 
 class Cause(Enum):
@@ -44,7 +44,7 @@ REPLACED: Final = frozenset({Cause.NEWER_LINK, Cause.OTHER_INSTANCE})
 FAILURES: Final = frozenset({Cause.TIMED_OUT, Cause.WENT_AWAY, Cause.CONNECTION_LOST})
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CloseReason:
     cause: Cause
     details: tuple[str, ...] = ()

@@ -1,11 +1,11 @@
 """Contacts: where a device listens, as peers exchange and save it (docs/spec/wire.md). They are unsigned hints."""
 
+from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Final
 
 from mesh.core.codec import Value
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import CONTACT_ADDRESSES_MAX, ZONE_CHARS_MAX
 
 type Address = tuple[str, int]
@@ -17,7 +17,7 @@ class BadContact(PeerError):
     """A contact is malformed."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Contact:
     """A node and its addresses, best first. Only IP addresses can be encoded, and they lose their IPv6 scope."""
 

@@ -17,7 +17,6 @@ from itertools import batched
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.revocation import Revocations
-from mesh.frozen import frozen
 from mesh.limits import ACK_LOGS_PER_FRAME_MAX, TRACKED_REPLICAS_MAX
 from mesh.replication.events import Send
 from mesh.replication.frontier import Frontier
@@ -28,7 +27,7 @@ type Heights = tuple[tuple[bytes, int], ...]
 """Pairs of (log id, seq), each meaning the whole log from its genesis to that seq."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class OwnLogReplicas:
     """The replication state of one of this device's own logs.
 

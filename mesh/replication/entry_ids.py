@@ -9,7 +9,6 @@ from typing import Any, Final
 
 from mesh.core.entry import Position
 from mesh.core.tables import Table, Tables
-from mesh.frozen import frozen
 
 ID_PREFIX_BYTES: Final = 16
 _PAGE_BYTES: Final = 32 * ID_PREFIX_BYTES
@@ -40,7 +39,7 @@ class IdSegment:
         return self.first_seq == other.end_seq and self.prev == bytes(other.ids[-ID_PREFIX_BYTES:])
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Span:
     """The part of a segment, `first_seq` to `last_seq` inclusive, that leads up to a cutoff."""
 

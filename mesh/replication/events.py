@@ -4,14 +4,13 @@ A `link` is the id of a connection to an authenticated peer, assigned by the cal
 """
 
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
 from mesh.core.quota import Usage
 from mesh.core.revocation import RevocationStatement
-from mesh.frozen import frozen
 from mesh.limits import HOPS_MAX
 from mesh.replication.close_reasons import CloseReason
 from mesh.replication.contacts import Contact
@@ -21,7 +20,7 @@ from mesh.replication.messages import Clock
 # -- Events --------------------------------------------------------------------------------------------------------
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LinkUp:
     """A peer completed the TLS handshake with a certificate of this venue. The node closes it if that is revoked."""
 
@@ -29,7 +28,7 @@ class LinkUp:
     peer: DeviceCertificate
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Received:
     """Bytes arrived on a link, in order."""
 
@@ -37,28 +36,28 @@ class Received:
     data: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LinkSlow:
     """The transport measures long delays on a link. Repeated for as long as that lasts."""
 
     link: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LinkDown:
     """A connection ended."""
 
     link: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class OwnAppended:
     """This device appended entries to one of its own logs, and fsync has returned."""
 
     run: EntryBatch
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Located:
     """The store resolved the locator of a :class:`Serve`.
 
@@ -71,7 +70,7 @@ class Located:
     after: Position | None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ReadBackDone:
     """The result of a :class:`ReadBack`: one list of raw entries per requested range, or none after damage."""
 
@@ -79,7 +78,7 @@ class ReadBackDone:
     entries: Sequence[Sequence[bytes]]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SignatureFailed:
     """Background verification found a bad signature. A valid later entry links to it, so the author is at fault."""
 
@@ -87,14 +86,14 @@ class SignatureFailed:
     seq: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Stored:
     """Fsync has returned for these (log id, seq) prefixes of other devices' logs."""
 
     heights: tuple[tuple[bytes, int], ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class BatchImported:
     """A batch was imported from a file. The caller has validated it and verified every signature."""
 
@@ -102,19 +101,19 @@ class BatchImported:
     run: EntryBatch
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class RevocationImported:
     """A verified revocation arrived outside a log."""
 
     statement: RevocationStatement
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Tick:
     """The node's deadline has passed."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ZoneChanged:
     """The device moved to another zone, which closes all its links."""
 
@@ -140,7 +139,7 @@ type Event = (
 # -- Effects -------------------------------------------------------------------------------------------------------
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Send:
     """Write bytes to a link, in order."""
 
@@ -148,7 +147,7 @@ class Send:
     data: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Close:
     """Close a link. `blame_peer` is True for a protocol violation."""
 
@@ -157,7 +156,7 @@ class Close:
     blame_peer: bool
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Serve:
     """Transfer segments of a log to a peer.
 
@@ -180,7 +179,7 @@ class Serve:
     """True for a few entries that have just arrived here. They overtake the backlogs of other logs."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Accepted:
     """Store a valid batch under `branch`, unless it is already `on_disk`, and apply it to the views.
 
@@ -196,7 +195,7 @@ class Accepted:
     signatures_verified: bool
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Relabel:
     """Move the stored batches of a detached segment to branch `into`, whose head has reached it."""
 
@@ -205,7 +204,7 @@ class Relabel:
     into: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Attached:
     """Record that a detached segment has turned out to be a fork of branch `parent`."""
 
@@ -214,7 +213,7 @@ class Attached:
     parent: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ReadBack:
     """Read ranges (`pieces`) of consecutive segments from the store, and reply with :class:`ReadBackDone`."""
 
@@ -223,7 +222,7 @@ class ReadBack:
     pieces: tuple[tuple[Segment, ...], ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class AppendProof:
     """Append a fork proof (body of a FORK_PROOF entry) to this device's own control log."""
 
@@ -231,7 +230,7 @@ class AppendProof:
     body: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LogUntrusted:
     """A log has a fork or bad signature at `from_seq`. It is untrusted from there until a revocation resolves it."""
 
@@ -239,14 +238,14 @@ class LogUntrusted:
     from_seq: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Revoked:
     """A new revocation arrived. Store it in own.db and apply it to the views."""
 
     statement: RevocationStatement
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PeerPlan:
     """A peer announced the size of a transfer. Used only to display progress."""
 
@@ -256,7 +255,7 @@ class PeerPlan:
     bytes: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PeerReady:
     """The peer's hello was accepted, and replication starts on this link."""
 
@@ -264,7 +263,7 @@ class PeerReady:
     peer: DeviceCertificate
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class FlushRequested:
     """A peer waits until the accepted entries are durable (:mod:`.flush`). Only the library asks and answers."""
 
@@ -272,21 +271,21 @@ class FlushRequested:
     number: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LogReleased:
     """A log has left the hold-back queue, and may be delivered."""
 
     log_id: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class InSync:
     """Both ends of a link store the same entries. Emitted each time the link has caught up."""
 
     link: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ContactsReceived:
     """Pass a peer's contacts to the address book."""
 
@@ -294,7 +293,7 @@ class ContactsReceived:
     contacts: tuple[Contact, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ClockReceived:
     """Pass a peer's time to the application. Replication does not use it."""
 
@@ -302,7 +301,7 @@ class ClockReceived:
     sender: str = ""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Note:
     """A diagnostic message for the operator."""
 

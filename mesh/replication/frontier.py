@@ -20,7 +20,6 @@ from typing import Final
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import BRANCHES_PER_LOG_MAX, BUCKETS_COUNT, LOCATOR_IDS_MAX
 
 _LOG_DIGEST_BYTES: Final = 32
@@ -37,7 +36,7 @@ class TooManyLogs(PeerError):
     """A device has more logs, or larger ones, than its quota allows."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class DetachedSegment:
     """A stored range of entries whose predecessor is missing."""
 
@@ -45,7 +44,7 @@ class DetachedSegment:
     tip: Position
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LogSummary:
     """The heads and detached segments of a log, as advertised to peers."""
 
@@ -75,7 +74,7 @@ class Branch:
             self.tips = _thin_tips(self.tips)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Segment:
     """An inclusive range of seqs on one branch: the unit in which the store is read."""
 

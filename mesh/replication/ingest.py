@@ -13,6 +13,7 @@ another log, and the peer that relays it is not blamed.
 from collections import Counter
 from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.certificate import VenueRoot
@@ -23,7 +24,6 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import branches_allowed, charged_bytes
 from mesh.core.revocation import Revocations, RevocationStatement, parse_revocation
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import (
     BRANCHES_PER_LOG_MAX,
     ENTRY_SEQ_MAX,
@@ -62,7 +62,7 @@ def authenticate(batch: EntryBatch, log_key: bytes) -> EntryBatch:
     return EntryBatch(batch.log_id, batch.entries, batch.fields, batch.ids, batch.received, is_signed=True)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _PendingPlacement:
     """A read of the stored entries that a batch overlaps."""
 
@@ -71,7 +71,7 @@ class _PendingPlacement:
     comparison: placement.NeedsComparison
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _PendingAttachment:
     """A read that tests whether a detached segment forks from a branch."""
 
@@ -80,7 +80,7 @@ class _PendingAttachment:
     branch: Branch
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _PendingProof:
     """A read of the two conflicting entries for a fork proof."""
 
@@ -88,7 +88,7 @@ class _PendingProof:
     seq: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _PendingSample:
     """A read of a restored control log's newest entries, which shows whether it is full of background entries."""
 

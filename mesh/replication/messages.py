@@ -4,6 +4,7 @@ A frame is a 4-byte big-endian length and that many bytes of strict CBOR: an arr
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
@@ -11,7 +12,6 @@ from mesh import limits
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.replication.contacts import Contact, contact_shape, parse_contact
 from mesh.replication.frontier import DIGEST_BYTES, EMPTY_QUARANTINE_DIGEST, DetachedSegment, LogSummary
 
@@ -49,7 +49,7 @@ class MessageType(IntEnum):
     CLOCK = 16
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Hello:
     """The first frame in each direction: the sender's venue, zone and digests."""
 
@@ -60,14 +60,14 @@ class Hello:
     quarantine_digest: bytes = EMPTY_QUARANTINE_DIGEST
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Buckets:
     """Starts an anti-entropy comparison with the digests of all 64 buckets."""
 
     digests: tuple[bytes, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class BucketLogs:
     """Response to `Buckets`: the buckets that differ, and the digests of the sender's logs in them."""
 
@@ -75,21 +75,21 @@ class BucketLogs:
     digests: tuple[bytes, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SummaryRequest:
     """Response to `BucketLogs`: requests summaries of the logs with these unrecognised digests."""
 
     digests: tuple[bytes, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class FrontierPart:
     """Summaries of logs that differ between the peers or were requested."""
 
     logs: tuple[LogSummary, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Want:
     """Requests a log up to `target`, and subscribes to its later entries (Plumtree's GRAFT).
 
@@ -101,7 +101,7 @@ class Want:
     locator: tuple[Position, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TransferPlan:
     """Starts the response to a `Want` with the size of the transfer."""
 
@@ -110,7 +110,7 @@ class TransferPlan:
     bytes: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class BatchMessage:
     """A batch of `count` consecutive entries. `hops` is the sender's distance from the author."""
 
@@ -120,7 +120,7 @@ class BatchMessage:
     hops: int = limits.HOPS_MAX
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Missing:
     """Response to a `Want` whose target the sender does not have."""
 
@@ -128,7 +128,7 @@ class Missing:
     target: Position
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Announce:
     """Advertises new (log id, head) pairs (Plumtree's IHAVE). `hops` is the sender's distance from their authors."""
 
@@ -136,7 +136,7 @@ class Announce:
     hops: int = limits.HOPS_MAX
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Digest:
     """The sender's current digests. Doubles as a keepalive."""
 
@@ -144,42 +144,42 @@ class Digest:
     quarantine_digest: bytes = EMPTY_QUARANTINE_DIGEST
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Prune:
     """Unsubscribes from a log until the next `Want` (Plumtree's PRUNE)."""
 
     log_id: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Bye:
     """Closes the link, with a reason that :mod:`.close_reasons` interprets."""
 
     reason: str
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class DurableAck:
     """Tells an author that the sender has fsynced these (log id, seq) prefixes of its logs."""
 
     logs: tuple[tuple[bytes, int], ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Contacts:
     """The addresses of the sender and of devices that it has linked to."""
 
     contacts: tuple[Contact, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class RevocationNotice:
     """The root-signed revocation of the receiver, sent before the `Bye`."""
 
     statement: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Clock:
     """The best time that the sender knows, and its rank (docs/spec/time.md). Only on links that negotiated it."""
 

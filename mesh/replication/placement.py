@@ -1,15 +1,15 @@
 """Classifies an incoming batch against the stored branches of its log. :mod:`.ingest` applies the result."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from itertools import pairwise
 
 from mesh.core.chain import EntryBatch
 from mesh.core.entry import Position
-from mesh.frozen import frozen
 from mesh.replication.frontier import Branch, LogState, Segment
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Extends:
     """The batch continues `branch`. `batch` is trimmed to the new entries."""
 
@@ -17,12 +17,12 @@ class Extends:
     batch: EntryBatch
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Duplicate:
     """Every entry of the batch is already stored."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CandidateBranch:
     """A branch that the batch may overlap or fork from, and the segments to read to find out."""
 
@@ -30,14 +30,14 @@ class CandidateBranch:
     segments: list[Segment]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class NeedsComparison:
     """The cached ids are not enough. Read each candidate's segments and call :func:`place_compared`."""
 
     candidates: list[CandidateBranch]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Forks:
     """The batch diverges from `branch` at `at_seq`. `batch` is trimmed to the new entries."""
 
@@ -46,7 +46,7 @@ class Forks:
     at_seq: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Unconnected:
     """The batch's predecessor is not stored."""
 

@@ -11,7 +11,6 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Lane, Operation, Role
-from mesh.frozen import generate_deferred_methods
 from mesh.payments.entries.wristband_record import NO_PARENT, SIGNED_RECORD_BYTES, WristbandRecord, key_id
 from mesh.payments.formats.wristband_id import KEYED_SERIAL, card_id
 from mesh.payments.running.device import Device
@@ -55,7 +54,6 @@ class WarmUpResult:
 
 async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenna: Antenna | None) -> WarmUpResult:
     """Run and time all warm-up steps. The NFC poll is skipped if `antenna` is None."""
-    generate_deferred_methods()  # The dry taps do not reach the classes that sign and replicate a sale.
     now_us = device.surroundings.monotonic_us
     steps: list[WarmUpStep] = []
     began_us = now_us()

@@ -1,7 +1,7 @@
 """A selling device's own decisions about its night: which one it is in, and what it signs (docs/spec/night.md)."""
 
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
@@ -9,7 +9,6 @@ from mesh.core.chain import KnownHead
 from mesh.core.entry import ID_BYTES
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
-from mesh.frozen import frozen
 from mesh.limits import KNOWN_HEADS_MAX, NIGHTS_MAX
 from mesh.payments.entries.end import UnfinishedTap, deposit_bodies, end_bodies
 from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, NightEndBody, serial_suffix
@@ -23,7 +22,7 @@ CONFIRMATIONS_MAX: Final = 20
 """After this many closes of one night, only staff can confirm it. A stolen key could otherwise use up the quota."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ReaderNight:
     """The night that a reader is in."""
 
@@ -40,7 +39,7 @@ class ReaderNight:
         return self.closed_ms is not None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Step:
     """What a reader signs next: the close of one night, the mark of entering another, or both."""
 

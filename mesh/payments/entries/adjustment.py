@@ -8,13 +8,13 @@ It is committed directly before a SUPPLEMENT and its TAP. The tap alone changes 
 relay this entry without reading it, compute the same accounts.
 """
 
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
@@ -33,7 +33,7 @@ class CreditReason(IntEnum):
     """An allowance (spec/allowances.md)."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Adjustment:
     top_up: bytes = b""
     """The tap id of the top-up that is corrected; empty for a credit."""

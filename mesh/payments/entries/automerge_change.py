@@ -9,11 +9,11 @@ This module parses the framing (https://automerge.org/automerge-binary-format-sp
 """
 
 import hashlib
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.binary_reader import Reader
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import (
     DOCUMENT_CHANGE_DEPENDENCIES_MAX,
     DOCUMENT_CHANGE_OPERATIONS_MAX,
@@ -42,7 +42,7 @@ class ChangeTooBig(BadChange):
     """The change exceeds a size limit, or would after run-length decoding."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Change:
     """The header of a change. `max_op` is its last operation's counter, or `start_op - 1` if it has no operations."""
 

@@ -4,14 +4,13 @@ Every device stores them, so they contain no path, credential or response body.
 """
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import IntFlag, StrEnum
 from typing import Final, TypeGuard
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, TIME_MS_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_bytes_of, is_int_in
@@ -50,7 +49,7 @@ class Condition(IntFlag):
     DOWN = 16
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class RejectedEvent:
     tag: bytes
     type: str
@@ -63,7 +62,7 @@ class RejectedEvent:
         return self.tag.hex()
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class BackendProgress:
     """How far one device has come with one backend."""
 
@@ -138,7 +137,7 @@ class BackendAction(StrEnum):
     REMOVE = "remove"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class BackendRequest:
     backend: bytes
     action: str

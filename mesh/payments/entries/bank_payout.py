@@ -12,6 +12,7 @@ contain a name or an account number. :mod:`mesh.payments.views.wristbands.payout
 """
 
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from enum import IntEnum
 from itertools import batched
 from typing import Final, NamedTuple
@@ -19,7 +20,6 @@ from typing import Final, NamedTuple
 from mesh.core.codec import decode_array, decode_validated, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TIME_MS_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import DIGEST_BYTES, UINT32_MAX, is_bytes_of, is_int_in
@@ -55,7 +55,7 @@ class PayoutRef(NamedTuple):
     id: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class BankPayout:
     run: bytes
     claim: bytes
@@ -72,7 +72,7 @@ class BankPayout:
         return encode([*fields, list(self.earlier)])
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PayoutRelease:
     """Permission to hand a run's payouts to the bank. A large run has several, which differ only in `payouts`."""
 
@@ -91,7 +91,7 @@ class PayoutRelease:
         return encode([self.run, self.created_ms, self.terms, self.digest, self.count, payouts])
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PayoutReversal:
     card: bytes
     payout: bytes
@@ -101,7 +101,7 @@ class PayoutReversal:
         return encode([self.card, self.payout, int(self.reason)])
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PayoutCorrection:
     card: bytes
     payout: bytes

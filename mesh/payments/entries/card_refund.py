@@ -8,13 +8,13 @@ A till writes it twice: with the void, when the refund becomes due, and again wi
 it. Earlier releases relay it without reading it.
 """
 
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
@@ -28,7 +28,7 @@ class RefundState(IntEnum):
     """The card was not refunded, and a top-up has put the money back on a wristband."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CardRefund:
     void: bytes
     """The tap id of the void."""

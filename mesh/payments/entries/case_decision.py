@@ -11,14 +11,13 @@ Taps are named by the hash prefix of the record that they wrote, because a dupli
 
 import hashlib
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Any, Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_bytes_of, is_int_in
@@ -39,7 +38,7 @@ class CaseAction(IntEnum):
     UNBLOCK = 2
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CaseDecision:
     card: bytes
     consumed: bytes

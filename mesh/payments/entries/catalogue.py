@@ -13,14 +13,13 @@ product needs it, because older devices read only version 1.
 import hashlib
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import (
     AMOUNT_MINOR_MAX,
     ENTRY_BODY_BYTES_MAX,
@@ -41,7 +40,7 @@ class BadCatalogue(PeerError):
     """Malformed CATALOGUE entry body. Ledgers store the message, so its wording must not change."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Product:
     """An item of a price list. Its number stays the same in all later lists."""
 
@@ -87,7 +86,7 @@ class Product:
         return (self.away_rate, self.deposit, self.staff_minor, self.hours, self.bars) == (None, 0, None, (), ())
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Catalogue:
     """A price list. `digest` is the SHA-256 of its entry body, and is empty until the list is published."""
 

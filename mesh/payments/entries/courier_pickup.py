@@ -5,6 +5,7 @@
     body = [phone(8), [[log_id(16), last_seq], ...]]       ordered by log id
 """
 
+from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
 
@@ -12,7 +13,6 @@ from mesh.core.codec import decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import CARRIED_LOGS_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_int_in
@@ -24,7 +24,7 @@ class BadPickup(PeerError):
     """Malformed CARRIED entry body."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Pickup:
     """A phone's id, and the (log id, last seq) of each log that it downloaded."""
 

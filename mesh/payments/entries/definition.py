@@ -5,13 +5,13 @@ entry is still stored and replicated, but has no effect.
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, KnownHead
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 
 type DisplayValue = str | int | bool | None | Sequence[DisplayValue] | Mapping[str, DisplayValue]
 """A JSON-compatible value. Bytes are shown in hexadecimal, and keys end in their unit, as in `time_ms`.
@@ -31,14 +31,14 @@ class InvalidEntry(PeerError):
     """
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class WithRoot[Body]:
     """A decoder that also verifies the signatures in a body, and so needs the venue's root certificate."""
 
     verify: Callable[[bytes, VenueRoot], Body]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class EntryDefinition[Body]:
     kind: Kind
     lane: Lane | None

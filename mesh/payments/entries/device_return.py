@@ -3,19 +3,19 @@
 The body is ``[serial, number, is_back]``. The device stays revoked, and no balance depends on this entry.
 """
 
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class DeviceReturn:
     serial: int
     number: int

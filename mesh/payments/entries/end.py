@@ -9,14 +9,13 @@
 """
 
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from mesh.core.chain import KnownHead, parse_known_head
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane, Operation
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, UNFINISHED_PER_END_MAX
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_head
 from mesh.payments.entries.fields import is_int_in
@@ -28,7 +27,7 @@ class BadEnd(PeerError):
     """Malformed END entry body."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class UnfinishedTap:
     """An interrupted tap whose wristband (`card`) was never presented again."""
 
@@ -53,7 +52,7 @@ class UnfinishedDeposits(NamedTuple):
         return encode([self.tap_id, self.deposits_minor])
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class EndBody:
     money: KnownHead | None
     """The head of this process's money log; None if nothing was sold."""

@@ -8,13 +8,13 @@ It is the first entry of the transaction that moves the money. No balance depend
 """
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, TOTAL_MINOR_MAX
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
@@ -49,7 +49,7 @@ type Amounts = Mapping[GiveawayReason, int]
 """Positive amounts in minor units."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Giveaway:
     amounts: Amounts
     cashier: int = NO_CASHIER

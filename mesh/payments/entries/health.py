@@ -8,6 +8,7 @@
 An entry replaces its device's earlier ones. It contains no sentences: the observer words each fault.
 """
 
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple
 
@@ -15,7 +16,6 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import MIB
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import (
     DISK_FULL_BYTES,
     DISK_LOW_BYTES,
@@ -53,7 +53,7 @@ class Fault(NamedTuple):
     detail: str = ""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Health:
     revision: int
     """One more than in the device's newest entry that it knows of, so that no clock decides which is current."""

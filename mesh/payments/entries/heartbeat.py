@@ -10,13 +10,13 @@
 Durations count from the entry's own timestamp, so they do not depend on the author's clock being right.
 """
 
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, NamedTuple
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import (
     HEARTBEAT_BYTES_MAX,
     HEARTBEAT_CONTACTS_MAX,
@@ -67,7 +67,7 @@ class UplinkState(NamedTuple):
     unforwarded_entries: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Heartbeat:
     next_s: int
     """The author promises another heartbeat within this time."""

@@ -8,12 +8,12 @@ It is in the money log, so its position says which shift took the payment. It ch
 needs its TAP entry or a manager's adjustment. Further fields are ignored, so that later releases can add some.
 """
 
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX
 from mesh.payments.entries.definition import TILLS, DisplayValue, EntryDefinition
 from mesh.payments.entries.end import UnfinishedTap, parse_unfinished_tap, show_unfinished_tap
@@ -22,7 +22,7 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.supplement import TOP_UP_METHODS
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class KeptTopUp:
     """`method`, `rounding_minor` and `cashier` are those of the tap's supplement."""
 

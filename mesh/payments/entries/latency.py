@@ -4,10 +4,10 @@ Histograms give the quantiles. Tail latency is explained from the slowest tap of
 """
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.kinds import Kind
-from mesh.frozen import frozen
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.latency_body import (
     CAUSES,
@@ -22,7 +22,7 @@ from mesh.payments.entries.latency_body import (
 TAIL_QUANTILE: Final = 0.99
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TailCause:
     """A stage or cause of delay, the number of slow taps attributed to it, and their total excess over the median."""
 

@@ -12,7 +12,7 @@ histograms merge exactly by adding counts. The slowest tap is included because h
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import IntEnum
 from itertools import pairwise
 from typing import Final
@@ -23,7 +23,6 @@ from ddsketch.store import DenseStore
 
 from mesh.core.codec import Value, decode_array, decode_unchecked, encode
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import LATENCY_BODY_BYTES_MAX, LATENCY_MEASURES_MAX, LATENCY_TAPS_MAX, LATENCY_US_MAX
 from mesh.payments.entries.fields import is_int_in
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
@@ -120,7 +119,7 @@ class Distribution:
         return float(self._sketch.get_quantile_value(quantile) or 0.0)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TapTimes:
     """The durations of a single tap, by :class:`Measure`."""
 
@@ -132,7 +131,7 @@ class TapTimes:
         return self.durations_us.get(Measure.TOTAL, 0)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LatencyBody:
     bins: Mapping[int, Mapping[int, int]] = field(default_factory=dict)
     """Counts by measure and bin."""

@@ -8,6 +8,7 @@
     WRITE_OFF body = [serial, night, reason]
 """
 
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from mesh.core.chain import KnownHead, parse_known_head
@@ -15,7 +16,6 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, KNOWN_HEADS_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_head
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
@@ -32,7 +32,7 @@ class BadNightEntry(PeerError):
     """Malformed CLOSE, NIGHT_END or WRITE_OFF entry body."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CloseBody:
     """A selling device's statement that `money` is all that it has recorded so far."""
 
@@ -79,7 +79,7 @@ def serial_suffix(serial: int) -> bytes:
     return (serial % 256**PREFIX_BYTES).to_bytes(PREFIX_BYTES, "big")
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class NightEndBody:
     night: int
     roster: tuple[RosterRow, ...]
@@ -105,7 +105,7 @@ def _parse_row(value: Value) -> RosterRow:
             raise BadNightEntry("a device of a NIGHT_END must be [serial suffix(8), log prefix(0 or 8), is_closed]")
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class WriteOffBody:
     """A manager's decision to stop waiting for a device, in one night or in `EVERY_NIGHT`."""
 

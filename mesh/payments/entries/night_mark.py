@@ -10,6 +10,7 @@ Released devices decode CLOSE, NIGHT_END and WRITE_OFF strictly, so each of thos
 """
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
@@ -18,7 +19,6 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, KNOWN_HEADS_MAX, NIGHTS_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_int_in
@@ -55,7 +55,7 @@ _WRITERS: Final = {
 }
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class NightMark:
     event: NightEvent
     night: int
@@ -89,7 +89,7 @@ class SignOffType(IntEnum):
     """The device, of any role, is out of use. This gives up nothing."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SignOff:
     """A manager's decision about a device. It covers the device's logs up to `heads`, which has a seq by log id."""
 
@@ -133,7 +133,7 @@ def _parse_heads(values: list[Value]) -> dict[bytes, int]:
     return heads
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class FirstNight:
     """A manager's statement that a device was enrolled too late to sell before `night`."""
 

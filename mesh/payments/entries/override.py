@@ -8,13 +8,13 @@ It is committed with the tap's intent, so no wristband is written without it. No
 are ignored, so that later releases can add some.
 """
 
+from dataclasses import dataclass
 from enum import IntFlag
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, TOTAL_MINOR_MAX
 from mesh.payments.entries.definition import TILLS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
@@ -27,7 +27,7 @@ class Waived(IntFlag):
     PROOF = 2
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Override:
     tap_id: bytes
     operation: Operation

@@ -5,10 +5,10 @@ that table instead of listing methods themselves, so that no method can be missi
 """
 
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
-from mesh.frozen import frozen
 from mesh.messages import _
 
 
@@ -26,7 +26,7 @@ class PaymentMethod(IntEnum):
     """Credit that was bought with a ticket. It pays only top-ups, and never occurs in a SALE entry."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MethodReporting:
     """The presentation of one payment method in reports."""
 

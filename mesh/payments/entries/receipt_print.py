@@ -7,12 +7,12 @@
 It is committed before the receipt is printed, and moves no money. Earlier releases relay it without reading it.
 """
 
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
@@ -27,7 +27,7 @@ class BadPrint(PeerError):
     """Malformed PRINT entry body."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PrintBody:
     sale: bytes
     """The nonce of the sale or refund."""

@@ -8,11 +8,11 @@
 disputed branch. :mod:`mesh.payments.views.wristbands.reimbursements` decides how much is credited.
 """
 
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX
 from mesh.payments.entries.definition import TILLS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_int_in
@@ -21,7 +21,7 @@ from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ReimbursementBody:
     card: bytes
     consumed: bytes

@@ -7,19 +7,19 @@
 Only earlier releases write it, before the reissue is armed. :mod:`mesh.payments.entries.override` has taken its place.
 """
 
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, TOTAL_MINOR_MAX
 from mesh.payments.entries.definition import TILLS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ReissueOverride:
     wristband: bytes
     amount_minor: int

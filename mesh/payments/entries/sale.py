@@ -12,6 +12,7 @@ hash of the order, so the signed TAP commits to its lines (:func:`derive_tap_id`
 """
 
 import hashlib
+from dataclasses import dataclass
 from enum import IntEnum
 from functools import lru_cache
 from typing import Final, TypeGuard
@@ -20,7 +21,6 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, SALE_LINES_MAX, SALE_TENDERS_MAX, TIME_MS_MAX
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
@@ -69,7 +69,7 @@ TAKEAWAY: Final = 1
 _METHOD_MAX: Final = int(max(PAYMENT_METHODS))
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class OrderLine:
     """A line of an order. `rate` (VAT in hundredths of a percent) and `net_minor` are None if no VAT is stated."""
 
@@ -100,7 +100,7 @@ def _line_value(line: OrderLine) -> Value:
     ]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Order:
     catalogue: bytes
     """Digest of the price list, 32 bytes; empty where the venue has none."""
@@ -116,7 +116,7 @@ class Order:
         return [self.catalogue, self.cashier, self.place, self.begun_ms, lines]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Tender:
     """A payment towards an order. `reference` is a tap id, a voucher number or a bank card terminal's response."""
 
@@ -125,7 +125,7 @@ class Tender:
     reference: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SaleBody:
     number: int
     """The receipt number, which is consecutive on each device, even across restarts, unless entries were lost."""

@@ -13,6 +13,7 @@ prevents casual reading, and access control rests on the device's certificate.
 """
 
 import hashlib
+from dataclasses import dataclass
 from typing import Final
 
 from nacl import pwhash
@@ -20,7 +21,6 @@ from nacl import pwhash
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NAME_CHARS_MAX, STAFF_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_digest_list, is_int_in
@@ -38,7 +38,7 @@ class BadStaff(PeerError):
     """Malformed STAFF entry body."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Cashier:
     """A member of staff. The number stays the same in all later lists."""
 
@@ -47,7 +47,7 @@ class Cashier:
     hash: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class StaffList:
     """A staff list. `digest` is the SHA-256 of its entry body, and is empty until the list is published."""
 

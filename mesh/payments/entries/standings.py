@@ -10,13 +10,13 @@ A row is a byte string, so that a device stores it without decoding it. Only a t
 
 import struct
 from collections.abc import Sequence
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, TypeGuard
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, STANDING_SPENT_MAX, STANDINGS_PER_ENTRY_MAX
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_int_in
@@ -41,7 +41,7 @@ class StandingState(IntEnum):
     HELD = 2
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Standing:
     """The records of one wristband that the ledger knows to be outdated. The default restricts nothing."""
 
@@ -66,7 +66,7 @@ def decode_standing(data: bytes) -> Standing:
     return Standing(StandingState(state), seq, record, tuple(data[at : at + SPENT_PREFIX_BYTES] for at in starts))
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class StandingUpdate:
     number: int
     """Of two updates by one ledger, that with the higher number is the later."""

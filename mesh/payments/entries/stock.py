@@ -11,13 +11,13 @@ with equal contents are one delivery, whoever recorded them; `again` distinguish
 import hashlib
 from collections import Counter
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import check_device_name, folded_name
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, STOCK_NUMBER_MAX, STOCK_ROWS_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
@@ -32,7 +32,7 @@ class BadDelivery(PeerError):
     """Malformed STOCK entry body. Ledgers store the message, so its wording must not change."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Delivery:
     numbers: Mapping[tuple[str, int], int]
     """Quantities by bar name, as entered, and product number. A negative quantity removes stock."""

@@ -10,13 +10,13 @@ reading it. Further fields are ignored, so that later releases can add some.
 Earlier releases reject the method TICKET, so a supplement with that method is a TICKET_SUPPLEMENT entry.
 """
 
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TOTAL_MINOR_MAX
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
@@ -27,7 +27,7 @@ TOP_UP_METHODS: Final = frozenset({PaymentMethod.CASH, PaymentMethod.CARD})
 SUPPLEMENT_KINDS: Final = frozenset({int(Kind.SUPPLEMENT), int(Kind.TICKET_SUPPLEMENT)})
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Supplement:
     cashier: int
     """The cashier who made the refund or tap; 0 if nobody signed in."""

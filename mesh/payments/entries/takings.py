@@ -5,13 +5,13 @@
     body = [[] or [serial, night], time_ms, [cash, card], [recorded_cash, recorded_card]]
 """
 
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NIGHTS_MAX, TIME_MS_MAX, TOTAL_MINOR_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_int_in
@@ -29,7 +29,7 @@ class CashAndCard(NamedTuple):
     card_minor: int = 0
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ReceivedTakings:
     till: TillNight | None
     """A trader's lost till, or None for all the organiser's registers in the whole event."""

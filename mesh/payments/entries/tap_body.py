@@ -15,12 +15,12 @@
 
 import re
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final, cast
 
 from mesh.core.codec import Value, are_canonical, decode_all_unchecked, decode_array, encode
 from mesh.core.kinds import Operation
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, CARD_SLOT_BYTES_MAX, ENTRY_BODY_BYTES_MAX
 from mesh.payments.entries.wristband_record import RECORD_BYTES
 
@@ -43,7 +43,7 @@ class BadTapBody(PeerError):
     """Malformed TAP, ABORT or BORNE entry body."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TapBody:
     """A change to the balance of one wristband."""
 
@@ -61,7 +61,7 @@ class TapBody:
         return encode([*fields, self.about] if self.about else fields)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class AbortBody:
     """An aborted tap. If its record appears on the wristband anyway, the amount is credited back once."""
 

@@ -7,6 +7,7 @@ money. Rules that involve several taps are in :mod:`mesh.payments.views.wristban
 
 import struct
 from collections.abc import Sequence
+from dataclasses import dataclass
 from enum import Enum
 from functools import cache
 from hashlib import sha256
@@ -15,7 +16,6 @@ from typing import Final, Protocol
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation, Role
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.tap_body import ABOUT_BYTES, TapValues, about_field, decode_taps
 from mesh.payments.entries.transaction import BLANK, CORRECTED, CREDITS, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
@@ -62,7 +62,7 @@ REQUIRED_ROLE: Final[dict[int, Role]] = {
 assert REQUIRED_ROLE.keys() == set(Operation)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LogAuthor:
     """The identity and permissions of a log's author, fixed by the certificate in its genesis."""
 
@@ -105,7 +105,7 @@ def abort_applies(abort_log: MoneyLog, abort_seq: int, tap_log: MoneyLog, tap_se
     return any(head.log_id == tap_log.log_id and head.seq >= tap_seq for head in abort_log.known_heads)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ValidTap:
     """A validated tap: the wristband id (`card`) and the transaction (`fact`) for its account."""
 
@@ -115,7 +115,7 @@ class ValidTap:
     """Reissues only: the matching debit of the old wristband."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class VoidOrReissue:
     """The validation result of a void or a reissue. `operation` is VOID, REISSUE or CORRECTED."""
 

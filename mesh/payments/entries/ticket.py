@@ -9,14 +9,13 @@
 
 import struct
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from itertools import starmap
 from typing import Final, NamedTuple
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX
 from mesh.payments.entries.definition import MANAGERS, TILLS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_bytes_of, is_int_in
@@ -34,7 +33,7 @@ type TicketAck = Mapping[bytes, frozenset[bytes]]
 """The lists that a till has, each with the tickets of which that till loaded more than the list leaves."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TicketList:
     """Some rows of an import. For each ticket, the highest `number` counts, and then the smallest amount."""
 

@@ -9,13 +9,13 @@ A close includes the running totals of its Z (end-of-day) report, so the next re
 of all receipts ever issued, and the sum of their absolute amounts, which never decreases.
 """
 
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TILL_NOTE_CHARS_MAX, TOTAL_MINOR_MAX
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
@@ -43,7 +43,7 @@ class TillAction(IntEnum):
     """The drawer was counted at this amount, which ends the business day."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ClosingTotals:
     """The signed totals of Z report number `z`. The receipt numbers are 0 for a day without receipts."""
 
@@ -65,7 +65,7 @@ class ClosingTotals:
         ]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TillBody:
     what: TillAction
     cashier: int

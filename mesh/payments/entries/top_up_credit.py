@@ -8,19 +8,19 @@ It says that the till with this key id topped up the wristband by `amount_minor`
 :mod:`mesh.payments.views.wristbands.missing_top_ups` credits those that no valid tap accounts for.
 """
 
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_bytes_of, is_int_in
 from mesh.payments.entries.wristband_record import KEY_ID_BYTES, WRISTBAND_ID_BYTES
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TopUpCredit:
     card: bytes
     till: bytes

@@ -12,6 +12,7 @@ These entries reach every device and cannot be erased, so the trader's business 
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from datetime import date
 from functools import partial
 from typing import Final, NamedTuple, TypeGuard
@@ -21,7 +22,6 @@ from mesh.core.device_name import check_device_name
 from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NIGHTS_MAX, TRADER_AMOUNT_MINOR_MAX, TRADER_BARS_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import DIGEST_BYTES, UINT32_MAX, is_bytes_of, is_int_in
@@ -36,7 +36,7 @@ class BadTraderEntry(PeerError):
     """Malformed TRADER, TRADER_PAYMENT or TRADER_STATEMENT entry body."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Commission:
     """The organiser's share of a trader's sales. Both rates are in hundredths of a percent."""
 
@@ -47,7 +47,7 @@ class Commission:
     """True if the rate applies to sales without their VAT."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Assignment:
     """Sets a trader's commission for the whole event, and gives it these registers for these nights."""
 
@@ -64,7 +64,7 @@ class Assignment:
         return encode([self.revision, self.trader, *commission, self.nights[0], self.nights[-1], serials])
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Payment:
     """Money that the organiser paid to a trader, or received from it if negative. Equal entries are one payment."""
 
@@ -152,7 +152,7 @@ class Amounts(NamedTuple):
         }
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class IssuedStatement:
     number: int
     trader: str

@@ -5,19 +5,19 @@
     body = [[] or [serial, night], time_ms, amount, ...]
 """
 
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, TIME_MS_MAX, TOTAL_MINOR_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_int_in
 from mesh.payments.entries.takings import TillNight, encode_till, parse_till, show_till
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Unattributed:
     till: TillNight | None
     """A trader's lost till, and the night in which its count begins. None for the expiry."""

@@ -5,19 +5,19 @@
     body = [wristband(8), blocked_ms, is_lifted]
 """
 
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, TIME_MS_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_int_in
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class WristbandBlock:
     wristband: bytes
     blocked_ms: int

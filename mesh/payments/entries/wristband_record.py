@@ -18,6 +18,7 @@ is truncated to 2 bytes and its `parent` to 4, padded with zeros. The functions 
 
 import hashlib
 import struct
+from dataclasses import dataclass
 from typing import Final
 
 import nacl.bindings
@@ -25,7 +26,6 @@ import nacl.exceptions
 
 from mesh.core.signing import Domain
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX
 
 RECORD_VERSION: Final = 1
@@ -59,7 +59,7 @@ class BadWristbandRecord(PeerError):
     """The data is not a valid wristband record of a known version."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class WristbandRecord:
     """A decoded record. The module docstring describes the fields."""
 

@@ -8,6 +8,7 @@
 A batch states absolute positions and carries its signer's certificate, so it is valid without any other entry.
 """
 
+from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final, NamedTuple
 
@@ -16,7 +17,6 @@ from mesh.core.codec import Value
 from mesh.core.entry import LOG_ID_BYTES
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ACK_BATCH_LOGS_MAX, ACK_BYTES_MAX, ENTRY_SEQ_MAX
 from mesh.payments.formats.acknowledgement import COUNT_MAX, STORE_EPOCH_BYTES, Acknowledgement
 from mesh.payments.formats.settlement_signature import (
@@ -41,7 +41,7 @@ class AcknowledgedHead(NamedTuple):
     """Sales minus voids on the chain, as in an individual acknowledgement. None if the log is forked."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class AcknowledgementBatch:
     """The heads of some logs in one epoch of one service's ledger, in ascending order of log id."""
 
@@ -50,7 +50,7 @@ class AcknowledgementBatch:
     certificate: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class VerifiedAcknowledgementBatch:
     """A batch with its verified signer and signed encoding."""
 

@@ -11,10 +11,10 @@ a service that knows no approvals still answers, because it identifies a record 
 
 import hashlib
 import struct
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
-from mesh.frozen import frozen
 from mesh.limits import CHECK_REQUEST_BYTES_MAX
 from mesh.payments.formats.online_check import CARD_BYTES, BadCheck, CheckVerdict
 
@@ -29,7 +29,7 @@ def tap_digest(tap_id: bytes) -> bytes:
     return hashlib.sha256(tap_id).digest()[:_TAP_DIGEST_BYTES]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Approval:
     """What a device asks the settlement service to approve. `card` is the id of the wristband whose account pays."""
 

@@ -6,12 +6,11 @@ An event has five *master keys*, one for each key of the chip. Master 0 administ
 
 import hmac
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.bundle_key import KeyName
 from mesh.core.kinds import SELLING, Role
-from mesh.frozen import frozen
 
 MASTER_BYTES: Final = 16
 ADMIN_KEY: Final = 0
@@ -24,7 +23,7 @@ _SEALED_ADMIN_GENERATION: Final = LAST_GENERATION + 1
 _DERIVATION_DOMAIN: Final = b"tapmesh/chip-key/1"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ChipKeys:
     """One device's master keys, and the venue's settings for using them."""
 

@@ -1,10 +1,10 @@
 """A currency and exact amounts in it: integers of the minor unit (cents), never floats (ISO 4217)."""
 
 import re
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.errors import LocalError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.messages import Number, _
 
@@ -46,7 +46,7 @@ class BadAmount(LocalError):
     """An amount or currency code is invalid or ambiguous."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Currency:
     """An ISO 4217 code and the number of decimal places of its minor unit."""
 

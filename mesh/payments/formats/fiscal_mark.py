@@ -11,6 +11,7 @@ sales a reset left out. A register's receipt numbers are consecutive across rest
 across logs. See docs/spec/entry.md.
 """
 
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, TypeGuard
 
@@ -20,7 +21,6 @@ from mesh.core.entry import LOG_ID_BYTES
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_SEQ_MAX, FISCAL_MARK_BYTES_MAX, FISCAL_RECORDS_MAX, FISCAL_TEXT_CHARS_MAX, TIME_MS_MAX
 from mesh.payments.formats.settlement_signature import (
     decode_service_statement,
@@ -47,7 +47,7 @@ class FiscalState(IntEnum):
     """Submission waits for an operator to create a new fiscal system or correct a record."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Begun:
     """A partly submitted sale: the API has accepted the first of its two records."""
 
@@ -56,7 +56,7 @@ class Begun:
     """The record's index in the outage, or None if it was submitted online."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class OutageUnderWay:
     """The state needed to resume replaying offline sales. Records are never renumbered."""
 
@@ -71,7 +71,7 @@ class OutageUnderWay:
     """Unix time of the outage's first record."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class FiscalMark:
     """A register's submission checkpoint. Ids, signatures and seeds come from the API, and are empty until known."""
 
@@ -128,7 +128,7 @@ class FiscalMark:
         ]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class VerifiedMark:
     """A mark with its verified signer and signed encoding."""
 

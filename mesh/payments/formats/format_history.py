@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from typing import Final, Self
 
 from mesh.errors import LocalError
-from mesh.frozen import frozen
 
 FIRST_VERSION: Final = 1
 
@@ -25,7 +24,7 @@ class NewerFormat(LocalError):
     """A later release wrote the file. This one cannot tell whether it is valid."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _Since:
     """A row of a table. It reads as True in this version and all later ones."""
 

@@ -7,10 +7,10 @@ The venue configuration sets these limits, and the :class:`Caps` that also apply
 of the per-tap cap.
 """
 
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
-from mesh.frozen import frozen
 from mesh.limits import ALLOWANCE_PERIOD_MAX, ALLOWANCE_TAPS_MAX, AMOUNT_MINOR_MAX, VELOCITY_WINDOW_S_MAX
 
 DEFAULT_CEILING_TAPS: Final = 3
@@ -48,7 +48,7 @@ class Limit(IntEnum):
     """Number of taps within a time window."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class OfflineLimits:
     """The offline limits in force. Amounts are in minor units."""
 
@@ -68,7 +68,7 @@ class OfflineLimits:
         return min(self.ceiling_minor, per_tap_cap_minor * self.taps_max)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Caps:
     """Maximum amounts that apply both online and offline, in minor units."""
 
@@ -86,7 +86,7 @@ class Caps:
     """The deposits that one device returns. It renews with the tills' caps."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ConfiguredLimits:
     """The limit fields of the venue configuration. None selects the default."""
 

@@ -10,6 +10,7 @@ Requests and responses are entries in control logs, which replicate first. A res
 (`card`) and to the request's `record_hash`, in which a reader also names the tap (:mod:`.formats.approval`).
 """
 
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
@@ -17,7 +18,6 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import decode_array, encode
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import AMOUNT_MINOR_MAX, CHECK_ANSWER_BYTES_MAX, CHECK_REQUEST_BYTES_MAX
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.settlement_signature import (
@@ -53,7 +53,7 @@ class CheckVerdict(IntEnum):
     """The tap that wrote the record is invalid: it was aborted, or its device was revoked or equivocated."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CheckRequest:
     """A reader's request to authorise a wristband record that has reached `limit`."""
 
@@ -66,7 +66,7 @@ class CheckRequest:
         return encode([self.card, self.record_hash, int(self.limit)])
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CheckResponse:
     """The service's decision on one wristband record."""
 
@@ -80,7 +80,7 @@ class CheckResponse:
     certificate: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class VerifiedCheckResponse:
     """A response with its verified signer and signed encoding."""
 

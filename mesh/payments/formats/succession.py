@@ -10,13 +10,13 @@ lists them instead, and applies only to epochs of its own signer (docs/spec/sett
 """
 
 from collections.abc import Collection
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import Value
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ACK_BYTES_MAX, STORE_EPOCHS_MAX
 from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
 from mesh.payments.formats.settlement_signature import (
@@ -32,7 +32,7 @@ class BadSuccession(PeerError):
     """The bytes are not a valid epoch succession."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Succession:
     """A verified statement that `epoch` supersedes other epochs of `signer`. `data` is its signed encoding."""
 

@@ -18,7 +18,7 @@ import re
 import tomllib
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
 from typing import Final
@@ -26,7 +26,6 @@ from typing import Final
 from mesh.core.encoding import decode_text
 from mesh.core.text import suggest_name
 from mesh.errors import LocalError
-from mesh.frozen import frozen
 from mesh.limits import SETTINGS_BYTES_MAX
 from mesh.shell.system.files import AlreadyExists, CannotRead, read_file, write_new_file
 
@@ -57,7 +56,7 @@ class SettingType(Enum):
     TEXTS = "a quoted string or a list of strings"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SettingSpec:
     """The definition of a setting: `key` in the TOML file supplies the click `parameter`."""
 
@@ -108,7 +107,7 @@ BY_PARAMETER: Final = {spec.parameter: spec for spec in SETTING_SPECS}
 _BY_KEY: Final = {spec.key: spec for spec in SETTING_SPECS}
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class DeviceSettings:
     """The merged settings files: each key's value, and the file that it came from."""
 

@@ -12,7 +12,7 @@ import os
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -20,7 +20,6 @@ from mesh.core.chain import EntryBatch, KnownHead
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.payments.entries.sale import decode_sale
 from mesh.payments.entries.till import decode_till
 from mesh.shell.system.files import open_descriptor
@@ -31,7 +30,7 @@ _FILE_BYTES_MAX: Final = 4096
 _LENGTH_BYTES: Final = 2
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class HighWaterMark:
     head: KnownHead | None = None
     """The last money entry that the device committed."""

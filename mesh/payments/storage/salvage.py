@@ -8,6 +8,7 @@ from array import array
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from dataclasses import dataclass
 from itertools import chain, islice
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -20,7 +21,6 @@ from mesh.core.chain import Genesis, parse_genesis, split_batch
 from mesh.core.entry import verify_signature
 from mesh.core.row_format import RowFormat
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENROLMENT_BYTES_MAX
 from mesh.shell.storage.store import StoredBatch
 from mesh.shell.storage.store_file import APPLICATION_ID, BUSY_TIMEOUT_MS, SCHEMA_VERSION, passive_parameters
@@ -49,7 +49,7 @@ _INCOMPLETE: Final = "is damaged: some of its entries cannot be found"
 """Damage can also hide rows without any error from SQLite."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SourceLog:
     """A log with a verified genesis. `entries` yields (seq, entry) pairs, about `length` of them."""
 

@@ -14,6 +14,7 @@ Private keys are generated on the device and never leave it.
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -28,7 +29,6 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_cer
 from mesh.core.encoding import decode_text
 from mesh.core.entry import SIGNATURE_BYTES
 from mesh.errors import LocalError, PeerError
-from mesh.frozen import frozen
 from mesh.limits import KEY_FILE_BYTES_MAX, TOKEN_URI_CHARS_MAX
 from mesh.ports import Signer
 from mesh.shell.identity.pkcs11_uri import TokenUri, parse_token_uri
@@ -80,7 +80,7 @@ class FileKey:
         return f"FileKey(public_key={self._public_key.hex()})"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Identity:
     """An enrolled device's certificates, and the signer for its log key. See :func:`load_identity`."""
 

@@ -15,12 +15,12 @@
 
 import re
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes
 
 from mesh.errors import LocalError
-from mesh.frozen import frozen
 from mesh.limits import TOKEN_URI_CHARS_MAX
 
 SCHEME: Final = "pkcs11:"
@@ -34,7 +34,7 @@ class BadTokenUri(LocalError):
     """The text is not a supported PKCS #11 URI."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TokenUri:
     """The location of a token and, optionally, of a key in it."""
 

@@ -7,6 +7,7 @@ rows that were never synced. The next open checkpoints and truncates the WAL fir
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
@@ -14,7 +15,6 @@ from urllib.parse import quote
 import apsw
 
 from mesh.errors import LocalError, StorageError
-from mesh.frozen import frozen
 from mesh.shell.system.tap_delays import timed_commit
 from mesh.shell.system.wal import checkpoint_wal, durability_pragmas, has_damaged_header, try_checkpoint_wal
 
@@ -47,7 +47,7 @@ CREATE TABLE IF NOT EXISTS statement (digest BLOB PRIMARY KEY, body BLOB NOT NUL
 """Additions that need no migration, and so no new schema version."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Layout:
     """The format of a file: its SQLite application id, schema version and tables."""
 

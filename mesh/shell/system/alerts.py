@@ -5,10 +5,9 @@ so a warning disappears with its cause and never has to be cleared.
 """
 
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Final
-
-from mesh.frozen import frozen
 
 if TYPE_CHECKING:
     from mesh.shell.system.output import Json
@@ -17,7 +16,7 @@ if TYPE_CHECKING:
 ALERTS_PER_SOURCE_MAX: Final = 32
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Alert:
     code: str
     """A short, stable identifier for scripts, such as ``output``. `doctor` uses it as the name of the check."""

@@ -25,7 +25,6 @@ from mesh.core.device_name import check_device_name, folded_name, same_device_na
 from mesh.core.kinds import Role
 from mesh.core.log_flags import BAR_TAG_BYTES, stated_bar_tag
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_BODY_BYTES_MAX, SELLER_TEXT_CHARS_MAX
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.payment_methods import PaymentMethod
@@ -39,7 +38,7 @@ _SERIAL_BYTES: Final = 16
 _is_detail: Final = text(SELLER_TEXT_CHARS_MAX).is_valid
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Bar:
     name: str
     methods: frozenset[PaymentMethod] = frozenset(OPTIONAL_METHODS)

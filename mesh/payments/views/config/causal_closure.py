@@ -14,9 +14,9 @@ called *stranded*. They are kept and reported, and included later if their missi
 import heapq
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
 from enum import Enum
 
-from mesh.frozen import frozen
 from mesh.limits import DOCUMENT_CHANGES_MAX, DOCUMENT_OPERATIONS_MAX
 from mesh.payments.entries.automerge_change import Change
 
@@ -33,7 +33,7 @@ class ExclusionReason(Enum):
     REVOKED = "its author was revoked, and it is after the cutoff"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CausalClosure:
     """The included changes in causal `order`, their `heads`, and the reason for each `stranded` change by hash."""
 
@@ -42,7 +42,7 @@ class CausalClosure:
     heads: tuple[bytes, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _CausalPast:
     """The vector clock and the highest operation counter of a set of changes."""
 

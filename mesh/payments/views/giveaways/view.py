@@ -4,6 +4,7 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from struct import Struct
 from typing import Final
 
@@ -13,7 +14,6 @@ from mesh.core.kinds import Kind
 from mesh.core.log_flags import stated_night
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.payments.entries.fields import BODY, KIND, SEQ
 from mesh.payments.entries.giveaway import Giveaway, GiveawayReason, decode_giveaway
 from mesh.payments.views.giveaways.rules import RULES
@@ -66,7 +66,7 @@ class GiveawaysView:
         return [one for *_, one in self.select(lambda number, stated, _: (number, stated) == (cashier, night))]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class GiveawayTotal:
     cashier: str
     """Empty if nobody was signed in."""

@@ -12,12 +12,11 @@ items leave the stock when they are handed out, and join that of the bar to whic
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name
-from mesh.frozen import frozen
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.sale import SaleBody
 from mesh.payments.entries.stock import Delivery, StockKey, decode_delivery
@@ -31,7 +30,7 @@ type SalesCounter = Callable[[Callable[[str, str, int], StockKey]], Mapping[Stoc
 """Returns the net quantities sold, grouped by a function like :meth:`StockPlaces.key`."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Supply:
     """What a stock's last count found, if it has one, plus the deliveries since."""
 
@@ -235,7 +234,7 @@ def shortfalls(delivered: int, quantities: Sequence[int]) -> list[int]:
     return missing
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class StockLevel:
     """The locally known stock of one product at one bar."""
 

@@ -10,16 +10,16 @@ So if two managers rotate concurrently and only one knows of a revocation, all d
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass
 
 from mesh.core.bundle_key import KeyName, decode_sealed_keys, may_hold_bundle_key
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.replication.trust import TrustView
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _EntryRef:
     log_id: bytes
     seq: int

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from mesh.core.chain import EntryBatch, Genesis
@@ -12,7 +12,6 @@ from mesh.core.revocation import encode_serial
 from mesh.core.row_format import RowFormat
 from mesh.core.tables import Tables
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.payments.entries.backend import (
     BACKEND_ID_BYTES,
     TAG_BYTES,
@@ -45,7 +44,7 @@ class _Row(NamedTuple):
 _ROW: Final = RowFormat(_Row, ("epoch", "log_id", "seq", "entry_id", "time_ms", "body", "heads"))
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ProgressReport:
     serial: int
     log_id: bytes

@@ -3,6 +3,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any, Final
 
 from mesh.core.certificate import VenueRoot
@@ -10,7 +11,6 @@ from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.log_flags import LogFlag, has_flag, stated_night
 from mesh.core.tables import Table, Tables
-from mesh.frozen import frozen
 from mesh.payments.entries.bank_payout import PAYOUT_KINDS
 from mesh.payments.entries.definition import EntryDefinition, InvalidEntry
 from mesh.payments.entries.end import END, UNFINISHED_DEPOSITS, EndBody
@@ -39,7 +39,7 @@ _DEFINITIONS: Final[dict[Kind, EntryDefinition[Any]]] = {
 NIGHT_KINDS: Final = frozenset(_DEFINITIONS) - {Kind.END}
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Signed[Body]:
     """A valid entry with its decoded body."""
 

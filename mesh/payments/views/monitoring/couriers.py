@@ -10,7 +10,6 @@ from typing import Final
 from mesh.core.row_format import RowFormat
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import CARRYING_PHONES_MAX
 from mesh.payments.entries.courier_pickup import decode_pickup
 
@@ -18,7 +17,7 @@ PICKUPS_PER_LOG_MAX: Final = 32
 """The newest pickups kept for each phone and log. They span over two hours of a phone that stays at a bar."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PhoneInTransit:
     """A phone, and the (log id, last seq) of each log of which it carries unsettled entries."""
 

@@ -10,7 +10,6 @@ from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import HEARTBEAT_CONTACTS_MAX
 from mesh.payments.entries.clocks import ClockOffset, decode_clocks
 from mesh.payments.entries.heartbeat import ContactType, Heartbeat, decode_heartbeat
@@ -28,7 +27,7 @@ class ReportedContact(NamedTuple):
     type: ContactType
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LogHeartbeats:
     """The heartbeats of one process."""
 

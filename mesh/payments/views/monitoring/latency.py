@@ -14,7 +14,6 @@ from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.payments.entries.fields import BODY, KIND
 from mesh.payments.entries.latency import LatencyStats
 from mesh.payments.entries.latency_body import LatencyBody, decode_latency, decode_total_bins
@@ -24,7 +23,7 @@ type IsTrusted = Callable[[bytes, int, bytes], bool]
 """A predicate on an entry's log id, seq and id."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _LatencyEntry:
     log_id: bytes
     seq: int
@@ -32,7 +31,7 @@ class _LatencyEntry:
     body: LatencyBody
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ReaderLatency:
     device: DeviceCertificate
     latency: LatencyStats

@@ -10,12 +10,12 @@
 
 from collections import Counter
 from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.payments.entries.sale import SaleBody, decode_sale
 from mesh.payments.entries.supplement import decode_supplement
@@ -30,7 +30,7 @@ _DRAWER_RECORDS: Final = {
 }
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Subtotal:
     """The number and total amount of records of one type."""
 
@@ -38,7 +38,7 @@ class Subtotal:
     amount_minor: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MoneyAtRisk:
     """The money records that would be lost with a range of one device's entries."""
 

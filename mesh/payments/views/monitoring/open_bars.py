@@ -15,11 +15,10 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Lane
 from mesh.core.tables import Table, Tables
-from mesh.frozen import frozen
 from mesh.payments.entries.fields import TIME_MS
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class OpenBar:
     """A selling device that has not shut down. `runs_twice` means that a clone of it has run concurrently."""
 

@@ -7,16 +7,16 @@ loss. A restart of the reader supersedes its END entries.
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from dataclasses import dataclass
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Genesis, KnownHead
 from mesh.core.kinds import SELLING
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.payments.entries.end import EndBody, UnfinishedTap, decode_end
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class StoppedReader:
     """A reader that shut down cleanly and has not restarted. `money` is the final head of its money log, if any."""
 

@@ -6,6 +6,7 @@ An update's id depends only on the fact, so devices agree on it even if they lea
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple
 
@@ -15,7 +16,6 @@ from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Role
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.payments.entries.confirmation import UPDATE_ID_BYTES, standing_id
 from mesh.payments.entries.fields import BODY, KIND, SEQ
 from mesh.payments.entries.tap_body import decode_abort
@@ -53,7 +53,7 @@ class UpdateType(StrEnum):
     SETTINGS = "settings"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class UrgentUpdate:
     id: int
     type: UpdateType

@@ -1,10 +1,10 @@
 """A backend's row in the night report, and its wording."""
 
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from mesh.core.text import format_count
-from mesh.frozen import frozen
 from mesh.payments.entries.backend import Content, RejectedEvent
 from mesh.payments.views.night.wording import Wording
 
@@ -29,7 +29,7 @@ class BackendState(StrEnum):
     UNKNOWN = "unknown"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class BackendStatus:
     id: str
     name: str

@@ -1,11 +1,10 @@
 """Describe each selling device of a night for the operator: its state, the problem, and the next step."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from mesh.core.kinds import Role
-from mesh.frozen import frozen
 from mesh.payments.remedies import Revoke, advise
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import OPEN_STATES, DeviceProgress
@@ -17,7 +16,7 @@ from mesh.payments.views.night.wording import Wording
 SETTLE: Final = "Keep a gateway running, and check its connection to the settlement service."
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class BarDescription:
     """One device's row and problem in the report of night `night`."""
 

@@ -1,10 +1,10 @@
 """Nights and their progress as plain data (docs/spec/night.md)."""
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.night import PREFIX_BYTES, NightEndBody, RosterRow, serial_suffix
 from mesh.payments.views.night.report import DeviceState
@@ -16,7 +16,7 @@ OPEN_STATES: Final = frozenset(
 """The states of a device whose close is awaited."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Close:
     """A statement that a device's money logs ended at `heads`, a seq by log id, when it finished a night."""
 
@@ -32,7 +32,7 @@ class Close:
         return log_id in self.heads or log_id in self.seen
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class WriteOff:
     """A manager's decision not to wait for a device."""
 
@@ -40,7 +40,7 @@ class WriteOff:
     reason: str
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class DeviceNight:
     """One selling device's part of one night."""
 
@@ -74,7 +74,7 @@ class DeviceNight:
         return [b"", *(log_id for log_id in self.spans if log_id in named)][-1]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Night:
     number: int
     devices: tuple[DeviceNight, ...]
@@ -100,7 +100,7 @@ class Night:
         return NightEndBody(self.number, tuple(rows))
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class DeviceProgress:
     part: DeviceNight
     state: DeviceState
@@ -121,7 +121,7 @@ class DeviceProgress:
         return not (self.state in OPEN_STATES or self.is_lacking or self.unsettled_entries)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class NightProgress:
     night: Night
     devices: tuple[DeviceProgress, ...]

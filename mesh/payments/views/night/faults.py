@@ -2,12 +2,12 @@
 
 import shlex
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from typing import Final, Protocol
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Lane
 from mesh.core.quota import Quotas, Usage
-from mesh.frozen import frozen
 from mesh.limits import QUOTA_STOP_SHARE, QUOTA_WARN_SHARE
 from mesh.payments.entries.health import Fault, FaultCode
 from mesh.payments.remedies import Publish, advise
@@ -35,7 +35,7 @@ class StoredHoldings(Holdings, Protocol):
         ...
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LocalState:
     """What the observer knows besides its entries and its program's status. An archive has none of it."""
 

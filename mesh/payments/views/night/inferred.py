@@ -9,11 +9,11 @@ NIGHT_END entry, names a log that the device opened after it. A night is the ear
 
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import count
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Lane
-from mesh.frozen import frozen
 from mesh.payments.entries.end import EndBody
 from mesh.payments.entries.night import EVERY_NIGHT, PREFIX_BYTES, CloseBody, RosterRow, WriteOffBody, serial_suffix
 from mesh.payments.views.device_views import DeviceViews
@@ -31,7 +31,7 @@ from mesh.payments.views.night.holdings import LogExtents, has_ledger
 from mesh.payments.views.night.report import DeviceState
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class InferredPart:
     """One selling device's part of one night."""
 

@@ -9,12 +9,12 @@ device that has since reached the ledger without being heard here has moved, wha
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
 from mesh.core.zone import plain_zone
-from mesh.frozen import frozen
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.liveness import DEFAULT_PROMISE_S, GRACE_MS, Liveness
 from mesh.payments.views.night.undelivered import locate_devices
@@ -24,7 +24,7 @@ _NEVER_METERED: Final = frozenset({Role.SETTLEMENT, Role.MANAGER})
 """The ledger has every entry. An office must be able to decide about every register, or no event could be finished."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Viewpoint:
     """What a device knows at first hand, besides its views."""
 

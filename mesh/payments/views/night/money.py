@@ -6,11 +6,10 @@ losses depend on a wristband's whole history, so they are always those of the ev
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from operator import attrgetter
 
 from mesh.core.kinds import SELLING, Role
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import SettleDoubts, advise
@@ -49,7 +48,7 @@ from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, L
 from mesh.payments.views.wristbands.risk import assess_event
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MoneySection:
     devices: Mapping[int, DeviceMoney]
     """By serial, for every selling device."""
@@ -64,7 +63,7 @@ class MoneySection:
     adjusted: AdjustedTotals
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _Amounts:
     """The additive amounts of the event or of one night."""
 

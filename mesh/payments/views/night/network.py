@@ -1,9 +1,9 @@
 """Which devices reach each other, the ledger and phones, as far as one observer knows (docs/spec/updates.md)."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 
 from mesh.core.kinds import Role
-from mesh.frozen import frozen
 from mesh.payments.entries.confirmation import access_point_id
 from mesh.payments.entries.heartbeat import ContactType
 from mesh.payments.views.device_views import DeviceViews
@@ -12,7 +12,7 @@ from mesh.payments.views.night.liveness import Liveness
 from mesh.payments.views.night.undelivered import find_gateways, is_in_service
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Observer:
     """A device's first-hand knowledge, which overrides heartbeats."""
 
@@ -22,7 +22,7 @@ class Observer:
     reaches_ledger: bool
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Network:
     """The devices in service, by serial. Times are on the observer's clock."""
 

@@ -9,7 +9,6 @@ from typing import Any, Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
 from mesh.core.zone import plain_zone
-from mesh.frozen import frozen
 from mesh.limits import CARRYING_PHONES_MAX
 from mesh.payments.entries.heartbeat import ContactType
 from mesh.payments.entries.latency_body import Distribution
@@ -30,7 +29,7 @@ _VISIT_MS: Final = 60_000
 """A peer's report from this soon after a phone's visit probably came with that phone, which is the real contact."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PresenceSection:
     devices: Mapping[int, Presence]
     """Every known device, by serial."""

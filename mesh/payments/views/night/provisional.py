@@ -2,11 +2,11 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.frozen import frozen
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
 from mesh.payments.views.night.division import OPEN_STATES, DeviceProgress
 from mesh.payments.views.night.holdings import LogExtents
@@ -23,13 +23,13 @@ class WaitReason(StrEnum):
     NOT_SETTLED = "not_settled"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class AwaitedDevice:
     device: DeviceCertificate
     reason: WaitReason
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Finality:
     """Whether a report of the whole event is final. It is provisional without `awaited` if no bar is known."""
 

@@ -5,11 +5,11 @@ The running totals (:mod:`.views.sales.running_totals`) are used wherever they a
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import Kind
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.fields import BODY, KIND
 from mesh.payments.entries.tap_body import decode_taps
@@ -33,7 +33,7 @@ class LogTotals(NamedTuple):
     """The part of `unsettled` that a phone has picked up."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MoneyLog:
     """A money log's runs, which all have totals and belong to one night each, and their sums."""
 

@@ -4,11 +4,10 @@ Serial numbers are decimal strings, amounts are in minor units, and times are Un
 device that signed them. Signs of life are converted to the observer's clock (docs/spec/heartbeat.md).
 """
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
-from mesh.frozen import frozen
 from mesh.payments.views.giveaways.view import GiveawayTotal
 from mesh.payments.views.night.backend_status import BackendStatus
 from mesh.payments.views.wristbands.risk import Risk
@@ -44,7 +43,7 @@ class ScopeKind(StrEnum):
     CORRECTIONS = "corrections"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Problem:
     code: str
     """A stable identifier for programs, such as "silent" or "drawer_difference"."""
@@ -60,7 +59,7 @@ class Problem:
     """Identifies the device if the problem can outlast it, because its replacement has the same name."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Contact:
     """The last time that another device or a courier's phone reached a device."""
 
@@ -69,7 +68,7 @@ class Contact:
     time_ms: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Presence:
     """The evidence that a device is running."""
 
@@ -93,7 +92,7 @@ class Presence:
         return self.is_active or self.awaits_courier
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class DeviceMoney:
     """The money that one selling device has recorded within the report's scope.
 
@@ -114,7 +113,7 @@ class DeviceMoney:
     """As in `NightFigures`."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SellingDevice:
     name: str
     serial: str
@@ -152,7 +151,7 @@ class SellingDevice:
         return not self.presence.is_connected
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Gateway:
     """A device that forwards entries to the ledger, or is enrolled to do so."""
 
@@ -178,7 +177,7 @@ class Gateway:
         return self.unforwarded_entries if self.presence.is_active else None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Link:
     """A connection between two devices, by their serial numbers."""
 
@@ -189,7 +188,7 @@ class Link:
     reported_ms: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Courier:
     """A staff phone or a courier device."""
 
@@ -203,7 +202,7 @@ class Courier:
     """True if it is a courier device with a live link."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MoneyPlaces:
     """The money within the report's scope.
 
@@ -226,7 +225,7 @@ class MoneyPlaces:
     """The credits that each of the four places deducts."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class EventTotals:
     """The event's amounts at risk and lost, and the others that reconcile `MoneyPlaces` with the top-ups.
 
@@ -252,7 +251,7 @@ class EventTotals:
     """The unspent allowances, which are on wristbands but not owed to guests."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class AdjustedTotals:
     """The sums of managers' adjustments. The first two are limited to the report's scope, and in `MoneyPlaces` too."""
 
@@ -265,7 +264,7 @@ class AdjustedTotals:
     """The allowances that were accepted, less those voided. `sales_minor` deducts them."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Drawer:
     """One shift of a register's cash drawer. The last three fields are None until it is counted."""
 
@@ -283,7 +282,7 @@ class Drawer:
         return self.expected_minor < 0
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Loss:
     """An amount that the venue bears, or that waits in suspense."""
 
@@ -297,7 +296,7 @@ class Loss:
     device: str | None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CaseTap:
     device: str
     time_ms: int
@@ -306,7 +305,7 @@ class CaseTap:
     is_top_up_void: bool = False
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Case:
     """A double spend, as `tapmesh cases list` shows it."""
 
@@ -325,7 +324,7 @@ class Case:
         return Risk(self.at_risk_minor, self.lost_minor)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PendingUpdate:
     type: str
     """One of "block", "revocation", "fork", "decision", "reissue" and "ticket"."""
@@ -335,7 +334,7 @@ class PendingUpdate:
     """True if no open bar of the zone is known to have it."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ZoneBacklog:
     """The urgent updates that the open `bars` of a zone are not known to have (docs/spec/updates.md)."""
 
@@ -344,7 +343,7 @@ class ZoneBacklog:
     updates: tuple[PendingUpdate, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CourierStop:
     """A place that is cut off or lacks an update (docs/spec/updates.md)."""
 
@@ -361,7 +360,7 @@ class CourierStop:
     """The most that the copies of one wristband can spend there; None unless it is cut off."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TapLatency:
     """The duration of approved taps at all readers."""
 
@@ -374,7 +373,7 @@ class TapLatency:
     """The reader with the highest p99."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Observer:
     """The device whose entries the report is based on."""
 
@@ -387,13 +386,13 @@ class Observer:
     """True if a problem says that it has no recent updates, so that the report may be out of date."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class EarlierNight:
     night: int
     is_complete: bool
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class NightFigures:
     """The stored sales less refunds, and top-ups less payouts, of one night."""
 
@@ -409,7 +408,7 @@ class NightFigures:
         return self.sales_minor + self.credits_minor
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class NightReport:
     venue: str
     currency: str

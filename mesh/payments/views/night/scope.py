@@ -3,10 +3,10 @@
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
 from typing import Final, Literal
 
 from mesh.errors import LocalError
-from mesh.frozen import frozen
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.nights import find_nights
@@ -61,7 +61,7 @@ class NightIndex:
         return [first_seq - 1 for first_seq in self._first_seqs.get(log_id, [])[1:]]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Scope:
     """The whole event, unless `night` has a number. :func:`find_scope` returns one."""
 

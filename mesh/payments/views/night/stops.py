@@ -6,10 +6,10 @@ cut off without an access point is none, because a courier could do nothing for 
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.frozen import frozen
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
 from mesh.payments.views.night.division import Night
@@ -29,7 +29,7 @@ class Reason(StrEnum):
     WAITING = "waiting"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Stop:
     """A place that is cut off or lacks an update. Times are on the observer's clock."""
 

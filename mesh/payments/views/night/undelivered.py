@@ -9,11 +9,11 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
 from mesh.core.zone import plain_zone
-from mesh.frozen import frozen
 from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.device_views import DeviceViews
@@ -22,7 +22,7 @@ from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.nights import current_night, find_nights
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class UndeliveredUpdate:
     update: UrgentUpdate
     bars: tuple[DeviceCertificate, ...]

@@ -2,10 +2,10 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.text import format_count
-from mesh.frozen import frozen
 from mesh.payments.remedies import EndEvent, Enrol, Publish, advise
 from mesh.payments.views.night.bars import SETTLE
 from mesh.payments.views.night.division import DeviceProgress, NightProgress
@@ -20,7 +20,7 @@ _NAMES_MAX: Final = 3
 _OUT_OF_SERVICE: Final = (DeviceState.RETIRED, DeviceState.REVOKED, DeviceState.WRITTEN_OFF)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Verdict:
     """`later` has the corrections, if the report is about the whole event."""
 

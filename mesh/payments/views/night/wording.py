@@ -1,15 +1,15 @@
 """The formats of amounts and times in the night report's sentences."""
 
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from mesh.frozen import frozen
 from mesh.payments.formats.currency import Currency
 
 _RECENT_MS: Final = 12 * 3600 * 1000
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Wording:
     currency: Currency
     now_ms: int

@@ -9,20 +9,20 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis
 from mesh.core.device_name import same_device_name
 from mesh.core.entry import Entry
 from mesh.core.kinds import SELLING, Kind
-from mesh.frozen import frozen
 from mesh.payments.entries.definition import InvalidEntry
 from mesh.payments.entries.sale import SALE
 from mesh.payments.entries.till import TILL
 from mesh.payments.views.sales.log_order import RegisterLog
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PerpetualTotals:
     """The sum of receipts, and the sum of their absolute amounts."""
 

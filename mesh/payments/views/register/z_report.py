@@ -2,11 +2,10 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from mesh.core.text import printable
-from mesh.frozen import frozen
 from mesh.messages import Number, _
 from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.definition import DisplayValue
@@ -37,7 +36,7 @@ CREDIT_LABELS: Final[Mapping[CreditReason, str]] = {
 }
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ReportHeading:
     """The register's name and history, and formatters for times and cashiers."""
 
@@ -52,7 +51,7 @@ class ReportHeading:
     """The totals of earlier registers with this name, which the perpetual totals include; None for the first."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ReportRow:
     """A translated row before layout. `label` includes its indentation, and `remark` follows the cells."""
 
@@ -96,7 +95,7 @@ def z_report_sections(
     return list(filter(None, map(list, sections)))
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _Sections:
     """The sections of a report. One that has nothing to show yields no rows."""
 

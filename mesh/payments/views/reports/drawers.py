@@ -7,7 +7,7 @@ counts just her float of 100.00. Her Z report has no difference, but her shift i
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from itertools import dropwhile
 from typing import Final, NamedTuple
 
@@ -15,7 +15,6 @@ from mesh.core.chain import Fields
 from mesh.core.kinds import Kind, Role
 from mesh.core.revocation import encode_serial
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.fields import BODY, KIND
 from mesh.payments.entries.manager_adjustment import ADJUSTMENT_KINDS, decode_manager_adjustment
@@ -60,7 +59,7 @@ class KeptCash(NamedTuple):
     amount_minor: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Drawers:
     shifts: Sequence[DrawerShift] = ()
     kept: Mapping[ShiftKey, Sequence[KeptCash]] = field(default_factory=dict)

@@ -14,7 +14,6 @@ from mesh.core.entry import Entry
 from mesh.core.kinds import SELLING, Kind
 from mesh.core.text import format_count
 from mesh.errors import LocalError
-from mesh.frozen import frozen
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.giveaway import Giveaway, decode_giveaway
 from mesh.payments.entries.table import validation_error
@@ -44,7 +43,7 @@ class UnknownRegister(LocalError):
     """No register of that name is known here."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ReportedDay:
     """A business day with its computed totals, its signed totals (None while it is open) and its receipt lines."""
 
@@ -57,7 +56,7 @@ class ReportedDay:
     """True if `day` and `lines` leave out the entries of other nights."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class RegisterJournal:
     """A register's business days, oldest first."""
 
@@ -84,7 +83,7 @@ class RegisterJournal:
             yield f"Z {z} was made after a restore and lacks some earlier transactions. These figures include them."
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class RegisterJournals:
     """Journals with the context needed to display them."""
 
@@ -94,7 +93,7 @@ class RegisterJournals:
     """The names of current and former cashiers by number."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SourceLog:
     log_id: bytes
     genesis: Genesis
@@ -108,7 +107,7 @@ class SourceLog:
         return found
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class JournalSource:
     """The logs that a report is based on. `name` stands for their location in messages."""
 

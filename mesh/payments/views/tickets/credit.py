@@ -5,9 +5,9 @@ takes. Loads that overlap are a double spend, whatever the ticket has been sold 
 """
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from mesh.frozen import frozen
 from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.views.wristbands.number import wristband_number
 
@@ -34,7 +34,7 @@ class SignedLoad(NamedTuple):
         }
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TicketCredit:
     ticket: bytes
     amount_minor: int = 0

@@ -12,13 +12,13 @@ A till applies these rules before each tap, and other devices apply them to repo
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation
 from mesh.core.tables import Table, Tables
-from mesh.frozen import frozen
 from mesh.payments.entries.tap_body import TapValues
 from mesh.payments.entries.tap_validation import TapRejection, TapValidation, VoidOrReissue
 from mesh.payments.entries.transaction import CREDITS, HASH_PREFIX_BYTES
@@ -50,7 +50,7 @@ class TillCap(Enum):
     BAR_RETURNS = "bar_returns_minor"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TillTotals:
     """One device's credits and payouts in one period, in minor units."""
 
@@ -105,7 +105,7 @@ def first_exceeded_cap(operation: int, amount_minor: int, before: TillTotals, ca
     return next(iter((earlier + tap).over(caps)), None)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CapViolation:
     """A cap that a till exceeded. `signed_minor` is the amount of its tap, or its total for the period."""
 

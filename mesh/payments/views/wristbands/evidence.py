@@ -13,7 +13,7 @@ Each tap is a complete signed entry, and its log's genesis carries the certifica
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
@@ -22,7 +22,6 @@ from mesh.core.codec import decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES, Entry, decode_entry, entry_id, verify_signature
 from mesh.core.kinds import Kind
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.limits import DOUBLE_SPEND_BYTES_MAX, DOUBLE_SPEND_TAPS_MAX
 from mesh.payments.entries.reasons import describe_reason
 from mesh.payments.entries.table import lane_error
@@ -36,7 +35,7 @@ class InvalidProof(PeerError):
     """The data does not prove a double spend."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SignedTap:
     """A verified tap in a proof, with the device that signed it."""
 
@@ -47,7 +46,7 @@ class SignedTap:
     tap: ValidTap
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class DoubleSpendProof:
     """A verified proof that the record `consumed` of the wristband `card` was spent more than once."""
 

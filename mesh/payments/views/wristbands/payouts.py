@@ -26,7 +26,6 @@ from typing import Any, NamedTuple
 from mesh.core.kinds import Kind
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
-from mesh.frozen import frozen
 from mesh.payments.entries.bank_payout import (
     BankPayout,
     PayoutCorrection,
@@ -57,7 +56,7 @@ class EntryPosition(NamedTuple):
     entry_id: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SignedPayout:
     body: BankPayout
     id: bytes
@@ -81,7 +80,7 @@ class SignedPayout:
         return self.state in {PayoutState.CANCELLED, PayoutState.RETURNED}
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SignedRelease:
     body: PayoutRelease
     log: int

@@ -20,10 +20,9 @@ From rules version 4 a claim follows the taps that it disputes, even if the doub
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from mesh.core.kinds import Kind
-from mesh.frozen import frozen
 from mesh.payments.entries.case_decision import CaseDecision
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.top_up_credit import TopUpCredit
@@ -69,7 +68,7 @@ def _is_recognised(claim: ReimbursementClaim, rules: Rules) -> bool:
     }[Kind(claim.kind)]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SpendBranch:
     """A branch of a double spend: its first tap, followed by all descendants."""
 

@@ -16,9 +16,9 @@ For example, a till moves 150.00. An offline bar had sold the guest 135.00, and 
 Either way, a payout of the replacement pays 15.00. The venue loses the finder's 10.00.
 """
 
+from dataclasses import dataclass
 from typing import Final
 
-from mesh.frozen import frozen
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount
@@ -36,7 +36,7 @@ from mesh.payments.views.wristbands.reissues import (
 _NO_REVIEW: Final = ChargeReview(accepted_minor=0, shortfall_minor=0)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ReplacedAccount:
     card: bytes
     account: WristbandAccount

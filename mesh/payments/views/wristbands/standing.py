@@ -1,13 +1,12 @@
 """Results of querying the wristband view: whether a wristband may pay, and the double spends that block it."""
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum
 
 from mesh.core.kinds import Operation
-from mesh.frozen import frozen
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TapRef:
     """The log position and effect of a tap: enough to display it and to fetch its entry as evidence."""
 
@@ -23,7 +22,7 @@ class TapRef:
     """Hash prefix of the record that the tap wrote."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Conflict:
     """A double spend: two or more distinct valid taps that consumed the same record of one wristband."""
 
@@ -43,7 +42,7 @@ class WristbandStatus(Enum):
     HELD = "held"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class WristbandStanding:
     """The known reasons to decline a wristband that presents a particular record."""
 

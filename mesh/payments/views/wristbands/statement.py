@@ -2,9 +2,9 @@
 
 from collections import Counter
 from collections.abc import Collection, Iterable
+from dataclasses import dataclass
 
 from mesh.core.entry import decode_entry
-from mesh.frozen import frozen
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.payments.entries.wristband_record import record_hash
@@ -27,7 +27,7 @@ from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, Wristbands, WristbandSource
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MissingWrite:
     """A record that was seen without its entry, and whose amount is uncertain."""
 
@@ -39,7 +39,7 @@ class MissingWrite:
     """True if its entry is stored, but after a cutoff or a fork."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class AccountStatement:
     balance_minor: int
     """The posted balance, less `provisional_minor`. What the guest is owed is `owed_minor`."""

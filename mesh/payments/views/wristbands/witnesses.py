@@ -1,11 +1,11 @@
 """Collect the wristband records that were seen without a trusted entry, and establish who wrote them."""
 
 from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple, Protocol
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.frozen import frozen
 from mesh.payments.entries.aborted_write import AbortedWrite
 from mesh.payments.entries.tap_body import TapBody
 from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
@@ -50,7 +50,7 @@ class WriterProof(IntEnum):
     SIGNATURE = 3
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class WitnessedRecord:
     """A record read from a wristband, with its signature or MAC. `log_key` is None unless a trusted device signed it.
 
