@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from mesh.core.chain import parse_genesis, split_batch, validate_batch
+from mesh.core.chain import PackedBatch, parse_genesis, split_batch, validate_batch
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
 from mesh.errors import LocalError, StorageError
@@ -177,12 +177,12 @@ def test_signatures_that_were_checked_are_not_checked_again(store):
     store_range(store, LOG, 0, 19)
     assert store.unverified_entries() == 20
     first = store.unverified(0, 2)
-    assert [entries for _, _, entries in first] == [LOG.entries[:5], LOG.entries[5:10]]
+    assert first == [(1, LOG.log_id, Segment(0, 0, 4)), (2, LOG.log_id, Segment(0, 5, 9))]
     with store.transaction():
         store.mark_verified([number for number, _, _ in first])
     assert store.unverified_entries() == 10
-    assert [entries[0] for _, _, entries in store.unverified(0, 9)] == [LOG.entries[10], LOG.entries[15]]
-    assert [entries[0] for _, _, entries in store.unverified(first[-1][0], 1)] == [LOG.entries[10]]
+    assert [place for _, _, place in store.unverified(0, 9)] == [Segment(0, 10, 14), Segment(0, 15, 19)]
+    assert [place for _, _, place in store.unverified(first[-1][0], 1)] == [Segment(0, 10, 14)]
 
 
 # -- Opening -------------------------------------------------------------------------------------------------------
@@ -336,6 +336,36 @@ def test_local_error_rolls_back_the_transaction(store):
     assert store.intents() == [(b"tap", b"body")]
 
 
+class RecordingVfs(apsw.VFS):
+    """Records the names of the files that SQLite opens. A temporary file has none."""
+
+    def __init__(self):
+        super().__init__("recording", "")
+        self.names = []
+
+    def xOpen(self, name, flags):  # noqa: N802
+        self.names.append(name)
+        return super().xOpen(name, flags)
+
+
+def test_commit_to_many_logs_writes_no_temporary_file(open_store):
+    vfs = RecordingVfs()
+    store = open_store("replica.db", Durability.PROCESS, vfs="recording")
+    logs = [make_log(1, number=number) for number in range(40)]
+    for log in logs:
+        store_range(store, log, 0, 0)
+
+    def append(seqs):
+        with store.transaction():
+            for log in logs:
+                for seq in seqs:
+                    store.append_batch(PackedBatch(log.log_id, seq, seq, b"", bytes(32), b""), 0, verified=True)
+
+    append(range(1, 400))  # Each log now ends on an index page of its own.
+    append([400])
+    assert vfs.names and None not in vfs.names
+
+
 def test_duplicate_batch_is_a_storage_error(store):
     store_range(store, LOG, 0, 9)
     with pytest.raises(StorageError), store.transaction():
@@ -409,9 +439,8 @@ def test_changed_entry_is_neither_read_nor_blamed_on_its_author(store, damaged_s
         store.read_batch(log.log_id, Segment(0, 0, 3))
     with pytest.raises(StoreDamaged, match="has a damaged entry"):
         store.read_at(log.log_id, damaged_seq)
-    with pytest.raises(StoreDamaged, match="has a damaged entry"):
-        store.unverified(0, 1)
     damaged_files = []
     store.on_damage = lambda path, error: damaged_files.append(path)
-    assert store.unverified(0, 1) == [(1, log.log_id, [])]
-    assert damaged_files == [store.path]
+    chunk = store.read_batch(log.log_id, Segment(0, 0, 3))
+    assert chunk is None or chunk.next_seq <= damaged_seq
+    assert set(damaged_files) == {store.path}
