@@ -3,10 +3,12 @@
 Nothing is indexed in advance. Each lookup reads only the range in question, and its result is cached.
 """
 
+import math
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Sequence
+from copy import copy
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from mesh.core.batch_compression import compress_batch
 from mesh.core.chain import split_batch
@@ -35,6 +37,10 @@ _CACHED_MAX: Final = 32_768
 _CACHED_SUMS_MAX: Final = 2048
 
 
+class ReadLimitReached(Exception):
+    """An index has read as much as :meth:`ChunkIndex.with_read_limit` allows."""
+
+
 @dataclass(frozen=True, slots=True)
 class Chunk:
     """A stored range of a log. `size_bytes` is an upper bound on the size of its parcel."""
@@ -56,12 +62,22 @@ class ChunkIndex:
         self._unservable: dict[ChunkName, None] = {}
         self._sums: dict[tuple[ChunkName, int], tuple[Amount, Amount]] = {}
         """The sums of partly settled chunks, which every round asks for again."""
+        self._read_bytes_left = math.inf
+
+    def with_read_limit(self, bytes_max: int) -> Self:
+        """Return an index with the same caches that raises `ReadLimitReached` after `bytes_max` of uncached chunks."""
+        limited = copy(self)
+        limited._read_bytes_left = bytes_max
+        return limited
 
     def chunk_at(self, stores: Stores, log: LogState, segment: Segment) -> Chunk | None:
         """Return the longest chunk at the start of `segment`, or None if its branch has been merged into another."""
         key = log.log_id, log.branches[segment.branch].prev, segment
         chunk = self._chunks.get(key)
+        if chunk is None and self._read_bytes_left <= 0:
+            raise ReadLimitReached
         if chunk is None and (batch := stores(log.log_id).read_batch(log.log_id, segment)) is not None:
+            self._read_bytes_left -= len(batch.blob)
             chunk = _measure_chunk(log, segment.first_seq, split_batch(batch.count, batch.blob))
             name = chunk.name
             _remember(self._chunks, key, chunk)

@@ -9,7 +9,7 @@ from mesh.core.entry import verify_signature
 from mesh.core.kinds import Lane
 from mesh.courier.ages import EntryAges
 from mesh.courier.capacity import fill_in_order, select_chunks
-from mesh.courier.chunk_index import Chunk, ChunkIndex, Stores
+from mesh.courier.chunk_index import Chunk, ChunkIndex, ReadLimitReached, Stores
 from mesh.courier.load import LOAD_BYTES_MAX, Load
 from mesh.courier.parcels import ChunkName
 from mesh.courier.policy import Amount, Keys
@@ -22,6 +22,11 @@ from mesh.replication.node import Node
 
 ROUND_BYTES_MAX: Final = 1_500_000
 """A plan lists downloads up to this size, because summing up their money means decoding them."""
+PLAN_READ_BYTES_MAX: Final = 4_000_000
+"""A chunk's size is known only once it has been read and compressed, which takes seconds for a whole load.
+
+So a plan stops after reading this much. It has the most urgent chunks by then, and the next plan finds them cached.
+"""
 _REMOTE_ROUNDS: Final = 4
 """Over mobile data a round is one response, which nothing urgent can overtake. So it has only a part of the budget."""
 
@@ -80,7 +85,7 @@ class VisitPlan:
     take: list[Offer]
     drop: list[ChunkName]
     has_more: bool = False
-    """True if the next plan will list further downloads."""
+    """True if the next plan may list further downloads."""
     leaves_unsettled: bool = False
     """True if the budget has no room for all unsettled money."""
     settled: Collection[ChunkName] = ()
@@ -97,7 +102,7 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
     }
     load = Load(
         logs,
-        index,
+        index.with_read_limit(PLAN_READ_BYTES_MAX),
         stores,
         EntryAges(logs, index, stores, device.silence_ms),
         carried=carried,
@@ -105,12 +110,21 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
         budget_bytes=phone.budget_bytes,
         is_remote=phone.is_remote,
     )
+    is_complete = True
     if device.can_encrypt:
-        load.fill(*_destinations(device, phone, index, stores), offer_keys=device.has_rotated)
+        try:
+            load.fill(*_destinations(device, phone, index, stores), offer_keys=device.has_rotated)
+        except ReadLimitReached:
+            is_complete = False
     # Until all summaries have arrived, the device cannot tell which of the less urgent chunks are needed.
     is_informed = all(summary.text is not None for summary in phone.summaries)
     downloads = [(tier, chunk) for tier, chunk in load.downloads if is_informed or tier <= Tier.RECENT]
-    unneeded = stored - load.selected.keys() if is_informed and device.can_encrypt else set()
+    unselected = stored - load.selected.keys()
+    if unselected and not is_complete:
+        # These may fill the phone, and the rest of the plan may want them. Only what is small and urgent cannot wait.
+        downloads = [(tier, chunk) for tier, chunk in downloads if tier <= Tier.NEWEST_TAPS]
+    is_final = is_informed and is_complete
+    unneeded = unselected if is_final and device.can_encrypt else set()
     if device.keeps_order:
         kept = fill_in_order(carried - unneeded, downloads)
     else:
@@ -132,7 +146,7 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
         ),
         take=_describe_downloads(logs, this_round, load.replaces, index, stores),
         drop=sorted(carried - kept),
-        has_more=set(this_round) != set(downloads) or not is_informed,
+        has_more=set(this_round) != set(downloads) or not is_final,
         leaves_unsettled=load.leaves_unsettled,
         settled={name for name in money if is_settled(logs, name) or (name in parts and not parts[name][1])},
         partly_settled={name: settled.total for name, (settled, rest) in parts.items() if rest},

@@ -110,7 +110,7 @@ async function sendInventory() {
   return json(await send("POST", "/carry", JSON.stringify(inventory), PROCESSING_TIMEOUT_MS));
 }
 
-// Returns true if anything was transferred.
+// Returns true if anything was transferred, or the device got further with its plan.
 async function executePlan(plan) {
   await onPlan(plan);
   const hadSummary = Boolean(visit.summary);
@@ -135,7 +135,8 @@ async function executePlan(plan) {
   const requested = summaries.filter((summary) => plan.want_summaries.includes(summary.id));
   for (const { id, text } of requested) await send("POST", `/summary/${id}`, text);
   const mustCheckErrands = !hadSummary && errands.length > 0;
-  return mustCheckErrands || uploaded + downloaded + requested.filter(({ id }) => isFirstSend(id)).length > 0;
+  const isStillPlanning = plan.more && plan.take.length + plan.want_summaries.length === 0;
+  return mustCheckErrands || isStillPlanning || uploaded + downloaded + requested.filter(({ id }) => isFirstSend(id)).length > 0;
 }
 
 // A device asks again for what it has no room for yet. Sending that again is not progress.

@@ -88,6 +88,14 @@ def test_updates_and_newest_sales_are_uploaded_before_history(page):
     assert page.run("sent")[: len(names)] == [f"/parcel/{name}" for name in reversed(names)]
 
 
+@pytest.mark.parametrize(("more", "wanted", "goes_on"), [(True, [], True), (True, ["ab"], False), (False, [], False)])
+def test_visit_goes_on_while_the_device_is_planning(page, more, wanted, goes_on):
+    page.run("send = async () => new ArrayBuffer(0)")
+    page.run("here = { place: 'Tent', zone: 'forest' }; visit = { sent: new Set() }")
+    plan = {"want": [], "take": [], "drop": [], "safe": [], "partly_safe": {}, "want_summaries": wanted, "more": more}
+    assert page.run(f"executePlan({json.dumps(plan)})") is goes_on
+
+
 def test_round_size_follows_the_link(page):
     def sizes_at(bytes_per_s, count):
         step = f"size.record([['', {{ byteLength: size.bytes }}]], (1000 * size.bytes) / {bytes_per_s}), size.bytes"

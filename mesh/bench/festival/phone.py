@@ -26,7 +26,7 @@ async def measure_phone(directory: FestivalDirectory) -> Figures:
             visit = _Visit(connection)
             offers = await trio.to_thread.run_sync(visit.request_offers)
             answer_wall_s, answered = visit.elapsed_s(), reader.usage()
-            while offers:
+            while offers or visit.has_more:
                 await trio.to_thread.run_sync(visit.download, offers)
                 offers = await trio.to_thread.run_sync(visit.request_offers)
         after = reader.usage()
@@ -49,6 +49,7 @@ class _Visit:
     def __init__(self, connection: HTTPConnection) -> None:
         self._connection, self._started_at = connection, time.monotonic()
         self.names: list[str] = []
+        self.has_more = False
         self.size_bytes = self.urgent_bytes = 0
         self.urgent_wall_s: float | None = None
 
@@ -57,7 +58,9 @@ class _Visit:
 
     def request_offers(self) -> list[dict[str, Any]]:
         inventory = json.dumps({"phone": bytes(PHONE_ID_BYTES).hex(), "names": self.names})
-        offers: list[dict[str, Any]] = json.loads(self._request("POST", "/carry", inventory))["take"]
+        plan = json.loads(self._request("POST", "/carry", inventory))
+        offers: list[dict[str, Any]] = plan["take"]
+        self.has_more = plan["more"]
         if not set(self.names).isdisjoint(offer["name"] for offer in offers):
             raise InvalidMeasurement("the reader offers a chunk that the phone already has")
         return offers
