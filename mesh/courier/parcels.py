@@ -22,7 +22,7 @@ from mesh.core.bundle_key import KEY_ID_BYTES, key_id
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, first_bad_signature, parse_genesis, split_batch, validate_batch
 from mesh.core.codec import decode_array, encode
-from mesh.core.entry import LOG_ID_BYTES, BadSignature, entry_id, verify_signature
+from mesh.core.entry import LOG_ID_BYTES, entry_id, verify_signature
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BYTES_MAX, ENTRY_SEQ_MAX, PARCEL_BYTES_MAX
 from mesh.replication.events import BatchImported
@@ -90,7 +90,8 @@ def decrypt_chunk(
     """Decrypt a parcel and verify all its signatures. `keys` maps key ids to keys.
 
     Raise `UnknownKey` if its key is not among them, and another `PeerError` if the parcel is invalid. With
-    `tip_only`, authenticate it like a batch from a link, and leave the other signatures to the background verifier.
+    `tip_only`, or if an inner signature is bad, authenticate it like a batch from a link, and leave the other
+    signatures to the background verifier.
     """
     identifier, nonce, ciphertext = split_parcel(parcel)
     if identifier not in keys:
@@ -114,12 +115,12 @@ def decrypt_chunk(
         raise BadParcel("the chunk's genesis belongs to another log")
     if (batch.first_seq, batch.last_seq, batch.tip_id[:TIP_BYTES]) != (name.first_seq, name.last_seq, name.tip):
         raise BadParcel("the chunk's entries do not match its name")
-    if tip_only:
-        verify_signature(genesis_entry, genesis.certificate.log_key)
-        return BatchImported(genesis, authenticate(batch, genesis.certificate.log_key))
-    if first_bad_signature(batch, genesis.certificate.log_key) is not None:
-        raise BadSignature(f"an entry of {genesis.certificate.name!r} in the chunk has a bad signature")
-    return BatchImported(genesis, replace(batch, is_signed=True))
+    log_key = genesis.certificate.log_key
+    if not tip_only and first_bad_signature(batch, log_key) is None:
+        return BatchImported(genesis, replace(batch, is_signed=True))
+    # A bad inner signature must arrive too. Otherwise this zone would go on trusting a log that the others distrust.
+    verify_signature(genesis_entry, log_key)
+    return BatchImported(genesis, authenticate(batch, log_key))
 
 
 def _associated_data(name: ChunkName, venue_id: bytes) -> bytes:

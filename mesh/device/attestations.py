@@ -6,19 +6,10 @@
 """
 
 from collections.abc import Container
-from dataclasses import dataclass
 
-from mesh.core.entry import Position
+from mesh.core.attestation import Attestation
 from mesh.ports import BatchSource
 from mesh.replication.frontier import Segment
-
-
-@dataclass(frozen=True, slots=True)
-class Attestation:
-    """The device with the serial `signer` has found every signature valid, from a log's genesis to `head`."""
-
-    signer: int
-    head: Position
 
 
 def attested_seq(store: BatchSource, log_id: bytes, branch: int, attestation: Attestation | None) -> int:

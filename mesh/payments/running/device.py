@@ -15,11 +15,11 @@ from typing import Final
 
 import trio
 
+from mesh.core.attestation import Attestation
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Usage
 from mesh.core.tables import Tables
-from mesh.device.attestations import Attestation
 from mesh.errors import LocalError
 from mesh.limits import QUOTA_STOP_SHARE
 from mesh.payments.device.closing import ReaderNight

@@ -14,11 +14,11 @@ from typing import Final, Protocol
 
 import trio
 
+from mesh.core.attestation import Attestation
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Usage
 from mesh.core.revocation import RevocationStatement, parse_revocation
-from mesh.device.attestations import Attestation
 from mesh.device.coverage import Coverage
 from mesh.device.writing import deferred_write, heights
 from mesh.limits import BACKGROUND_WRITE_BYTES

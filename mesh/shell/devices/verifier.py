@@ -16,8 +16,9 @@ from typing import Final, NamedTuple, Protocol
 
 import trio
 
+from mesh.core.attestation import Attestation
 from mesh.core.chain import first_bad_signature, split_batch, validate_batch
-from mesh.device.attestations import Attestation, SkippedBatches, attested_seq
+from mesh.device.attestations import SkippedBatches, attested_seq
 from mesh.ports import BatchSource
 from mesh.replication.frontier import Segment
 from mesh.shell.storage.damage import explain_replica_damage

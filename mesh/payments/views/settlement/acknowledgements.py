@@ -20,13 +20,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
+from mesh.core.attestation import Attestation
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.signing import Domain
 from mesh.core.tables import Table, Tables
-from mesh.device.attestations import Attestation
 from mesh.errors import PeerError
 from mesh.payments.formats.acknowledgement import Acknowledgement, decode_acknowledgement, encode_origin, peek_head
 from mesh.payments.formats.acknowledgement_batch import AcknowledgedHead, batch_of_one, decode_acknowledgement_batch
