@@ -29,13 +29,23 @@ class AttestationSchedule[Ack]:
         self._known_seqs: dict[bytes, int] = {}
         """Its last results. Asking costs up to a signature check, too much for every log in every round."""
         self._candidates: dict[bytes, _Candidate[Ack]] = {}
+        self._is_resting = False
 
     def add(self, log_id: bytes, head_seq: int, ack: Ack, now: float) -> None:
         """Note the newest acknowledgement that attests a log."""
         self._candidates[log_id] = _Candidate(head_seq, ack, now)
 
     def pop_due(self, now: float) -> Ack | None:
-        """Remove and return one acknowledgement that is worth publishing, if there is any. Logs take turns."""
+        """Remove and return one acknowledgement that is worth publishing, if there is any. Logs take turns.
+
+        Call this after each round of batches. At most every second call has a result, so that a log's newest 512
+        entries still contain a whole snapshot (:mod:`.batch_schedule`).
+        """
+        ack = None if self._is_resting else self._pop_first_due(now)
+        self._is_resting = ack is not None
+        return ack
+
+    def _pop_first_due(self, now: float) -> Ack | None:
         for log_id, candidate in list(self._candidates.items()):
             is_idle = now - candidate.since >= IDLE_S
             if self._adds_entries(log_id, candidate, IDLE_ENTRIES_MIN if is_idle else ENTRIES_MIN):

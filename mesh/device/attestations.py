@@ -22,7 +22,7 @@ def attested_seq(store: BatchSource, log_id: bytes, branch: int, attestation: At
 
 
 class SkippedBatches[Batch]:
-    """The batches that this process has skipped in whole or in part, by the signer on whom it relied."""
+    """The batches that this process has skipped, by the signer on whom it relied."""
 
     def __init__(self, revoked: Container[int]) -> None:
         self._revoked = revoked

@@ -9,7 +9,6 @@ hash chain.
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from itertools import batched
 from typing import Final, NamedTuple, Protocol
@@ -63,17 +62,19 @@ class _Row(NamedTuple):
 def _read_unattested(
     rows: Sequence[_Row], attestations: Mapping[bytes, Attestation | None], store: BatchSource
 ) -> dict[_Row, list[bytes]]:
-    """Return each row's entries that need verification. Rows in which those are damaged are left out."""
+    """Return the entries of each row, or none if an attestation covers it. Damaged rows are left out.
+
+    A row that is covered in part is verified whole. It can then be marked, and no restart has to verify it again.
+    """
     branches = dict.fromkeys((row.log_id, row.place.branch) for row in rows)
     attested = {
         (log_id, branch): attested_seq(store, log_id, branch, attestations[log_id]) for log_id, branch in branches
     }
     found: dict[_Row, list[bytes]] = {}
     for row in rows:
-        rest = replace(row.place, first_seq=max(row.place.first_seq, attested[row.log_id, row.place.branch] + 1))
-        if rest.first_seq > rest.last_seq:
+        if row.place.last_seq <= attested[row.log_id, row.place.branch]:
             found[row] = []
-        elif (chunk := store.read_batch(row.log_id, rest)) is not None and chunk.next_seq > rest.last_seq:
+        elif (chunk := store.read_batch(row.log_id, row.place)) is not None and chunk.count == row.size:
             found[row] = split_batch(chunk.count, chunk.blob)
     return found
 
@@ -156,19 +157,18 @@ class Verifier:
         valid_rows: list[int] = []
 
         async def verify(row: _Row, entries: list[bytes]) -> None:
-            is_valid = await self._verify_entries(row.log_id, entries)
-            if len(entries) < row.size and (attestation := attestations[row.log_id]) is not None:
+            if not entries and (attestation := attestations[row.log_id]) is not None:
                 self._skipped_rows.add(row, attestation)
-            elif is_valid:
+                self.skipped += row.size
+            elif await self._verify_entries(row.log_id, entries):
                 valid_rows.append(row.number)
             self.pending -= row.size
             self.verified += len(entries)
-            self.skipped += row.size - len(entries)
-            self.apply_revocations()  # One may have arrived since the attestation was looked up.
 
         async with trio.open_nursery() as nursery:
             for row, entries in unattested.items():  # A damaged batch stays pending.
                 nursery.start_soon(verify, row, entries)
+        self.apply_revocations()  # One may have arrived since the attestations were looked up.
         self._progress.set()
         self._progress = trio.Event()
         if valid_rows:

@@ -67,18 +67,16 @@ class SimVerifier:
         log_id, branch, first_seq, entries = batch
         process = self._process
         log_key = process.node.frontier.logs[log_id].genesis.certificate.log_key
-        attestation = (
-            process.views.receipts.attestation(log_id) if relies_on_attestations(process.certificate) else None
-        )
-        skipped = max(0, attested_seq(process.storage.replica, log_id, branch, attestation) + 1 - first_seq)
-        if attestation is not None and skipped:
+        relies = relies_on_attestations(process.certificate)
+        attestation = process.views.receipts.attestation(log_id) if relies else None
+        last_seq = first_seq + len(entries) - 1
+        if attestation is not None and last_seq <= attested_seq(process.storage.replica, log_id, branch, attestation):
             self._skipped.add(batch, attestation)
-            self._on_skipped(first_seq, entries[:skipped], log_key)
-        bad_seq = find_bad_signature(log_id, entries[skipped:], log_key) if entries[skipped:] else None
-        if bad_seq is not None:
-            process.post(SignatureFailed(log_id, bad_seq))
-        if skipped or bad_seq is not None:
+            self._on_skipped(first_seq, entries, log_key)
             self._unverified_branches.add((log_id, branch))
-        if (log_id, branch) not in self._unverified_branches:
-            mark = partial(MemoryStore.mark_verified, log_id=log_id, branch=branch, below_seq=first_seq + len(entries))
+        elif (bad_seq := find_bad_signature(log_id, entries, log_key)) is not None:
+            process.post(SignatureFailed(log_id, bad_seq))
+            self._unverified_branches.add((log_id, branch))
+        elif (log_id, branch) not in self._unverified_branches:
+            mark = partial(MemoryStore.mark_verified, log_id=log_id, branch=branch, below_seq=last_seq + 1)
             process.storage.write_replica(mark)

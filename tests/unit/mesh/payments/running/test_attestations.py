@@ -46,12 +46,12 @@ async def catch_up(device, log, statement):
     await device.verifier.wait_idle()
 
 
-@pytest.mark.parametrize("seq", [0, 9, 10, 14, ENTRIES - 1])
-async def test_only_the_entries_after_the_attested_head_are_verified(directory, seq):
+@pytest.mark.parametrize(("seq", "skipped"), [(8, 0), (9, 10), (18, 10), (ENTRIES - 1, ENTRIES)])
+async def test_only_the_batches_that_end_after_the_attested_head_are_verified(directory, seq, skipped):
     log = money_log()
     async with open_device(directory) as device:
         await catch_up(device, log, attestation(log, seq))
-        assert (device.verifier.skipped, device.verifier.verified) == (seq + 1, ENTRIES - seq - 1)
+        assert (device.verifier.skipped, device.verifier.verified) == (skipped, ENTRIES - skipped)
 
 
 async def test_bad_signature_directly_after_the_attested_head_is_found(directory):
@@ -87,10 +87,10 @@ async def test_manager_verifies_everything_itself(tmp_path):
         assert (office.verifier.skipped, office.node.untrusted_from) == (0, {log.log_id: BAD_SEQ})
 
 
-async def test_restart_skips_the_same_entries(directory):
+async def test_restart_verifies_nothing_again(directory):
     log = money_log()
     async with open_device(directory) as device:
-        await catch_up(device, log, attestation(log, 19))
+        await catch_up(device, log, attestation(log, 24))
     async with open_device(directory) as device:
         await device.verifier.wait_idle()
         assert (device.verifier.skipped, device.verifier.verified) == (20, 0)
