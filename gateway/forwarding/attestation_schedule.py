@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-ENTRIES_MIN: Final = 256
+ENTRIES_MIN: Final = 512
 """A growing log is attested again after this many entries."""
 IDLE_ENTRIES_MIN: Final = 32
 """The same for a log that has not grown for `IDLE_S`, and has probably ended."""

@@ -15,7 +15,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.testing.adversaries.base import AdversaryProcess
 
 LOG_ENTRIES: Final = ENTRIES_MIN + 16
-PUSH_ENTRIES: Final = 68
+PUSH_ENTRIES: Final = LOG_ENTRIES // 4
 """No invalid signature is planted where such a push ends, because its receiver would refuse it."""
 CHUNK_ENDS: Final = (7, 31, 127, 255)
 """Seqs at which a phone's chunks end."""
