@@ -232,6 +232,10 @@ class Load:
             [segment.last_seq, *(part.segment.first_seq - 1 for part in parts if part.segment.first_seq > seq)]
         )
         chunk = self._new_chunk(log, Segment(segment.branch, seq, last_seq), parts)
+        if chunk is not None and not self._index.is_servable(chunk.name):
+            # It ends at an invalid signature. Read on to the end of a stored batch, whose last signature is valid.
+            rest = Segment(segment.branch, seq, log.state.branches[segment.branch].head.seq)
+            chunk = self._index.chunk_at(self._stores, log.state, rest)
         if chunk is None:
             return last_seq
         name = chunk.name

@@ -195,13 +195,16 @@ async def test_useless_summary_costs_only_priority(site):
 
 
 @pytest.mark.full
-async def test_chunk_with_a_bad_signature_is_offered_only_once(site):
+async def test_chunk_that_would_end_at_a_bad_signature_is_extended_and_shows_it_to_the_far_zone(site):
     log, phone = site.log("bar", CELL_ENTRIES - 2), Phone()
     log.append_forged(UNKNOWN_KIND, b"")
     site.grow(log, NEWEST_ENTRIES)
-    await phone.visit(site.near)
-    assert [parse_chunk_name(name).first_seq for name in phone.names_of(log.log_id)] == [CELL_ENTRIES]
+    await phone.visit(site.near, site.near)  # Only the first download shows the device that the signature is bad.
     assert not (await phone.exchange(site.near))["take"]
+    await phone.visit(site.far)
+    await site.far.device.verifier.wait_idle()
+    assert has_all(site.far, log)
+    assert site.far.device.node.untrusted_from == {log.log_id: CELL_ENTRIES - 1}
 
 
 @pytest.mark.full
