@@ -276,6 +276,23 @@ def test_lost_tills_torn_top_up_has_two_histories():
     assert evidence[0] == evidence[1]
 
 
+def test_write_of_a_till_that_stopped_with_it_open_has_two_histories():
+    """The torn write reached the chip. Or the till reopened unseen, and the guest paid again and lacks that."""
+    evidence = []
+    for tear, later in (("!ac", ""), ("!bc", "top_up@B=20")):
+        with after(f"top_up top_up@B=20#4{tear}") as festival:
+            till = festival.devices[1]
+            till.close_night()
+            festival.venue.sync()
+            play(festival, "partition@B")
+            till.open_night()
+            play(festival, f"{later} lose@B buy@C=2")
+            confirm_and_count(festival)
+            evidence.append(known_records(festival))
+            assert (posted_for_gaps(festival), payable(festival)) == ((0, 20), 28)
+    assert evidence[0] == evidence[1]
+
+
 def test_lost_tills_credit_has_two_histories():
     """The till gives 1.00 without a receipt, or takes 1.00 for a top-up."""
     evidence = []

@@ -17,7 +17,7 @@ from mesh.payments.views.adjusting.nights import TapNights
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
 from mesh.payments.views.adjusting.writers import GapWriters
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.unfinished_top_ups import listed_top_ups
+from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, listed_top_ups
 from mesh.payments.views.wristbands.adjustments import second_subject
 from mesh.payments.views.wristbands.gap_search import HistoryGap
 from mesh.payments.views.wristbands.gap_split import CountAs, GapSplit, split_gap, split_returns
@@ -129,14 +129,22 @@ class GapDrafter:
                 return True
         return False
 
-    def is_torn_top_up_within(self, gap: HistoryGap, amount_minor: int) -> bool:
-        """Return True if a torn top-up of this amount is among a gap's credits, since no till's entries are missing."""
-        if gap.writes == 1 or self._writers.has_lost(Role.TILL):
+    def is_torn_top_up_within(self, gap: HistoryGap, torn: UnfinishedTopUp) -> bool:
+        """Return True if a torn top-up is among a gap's credits, since no till can have taken another payment."""
+        amount_minor = torn.tap.amount_minor
+        if gap.writes == 1:
+            is_same = torn.till in gap.witness.writers and gap.change_minor == amount_minor and not torn.is_ticket
+            return is_same and not self._writers.is_finished(torn.till.serial) and self._is_left_open(torn)
+        if self._writers.has_lost(Role.TILL):
             return False
         if gap.amounts.credited_minor == amount_minor:
             return True
         split = self._split(gap, self._writers.choose_device(gap, None), credited_minor=0)
         return split.top_ups_minor >= (1 if gap.amounts.credited_minor is None else amount_minor)
+
+    def _is_left_open(self, torn: UnfinishedTopUp) -> bool:
+        """Return True if its till has stopped with this tap open, and is not known to have started since."""
+        return any(torn.tap in reader.unfinished for reader in self._views.ends.ended(self._views.trust.counts))
 
     def draft_repeat(self, gap: HistoryGap) -> UnpostedTaps | None:
         """Pay for a cancelled sale or top-up that a lost device may have made again, which writes the very same record.

@@ -128,7 +128,7 @@ class TapSearch:
 
     def _find_torn_write(self, gaps: Iterable[HistoryGap], torn: UnfinishedTopUp) -> HistoryGap | None:
         """A torn top-up has an adjustment of its own, so the gap that has its write must not post it again."""
-        return next((gap for gap in gaps if self._drafter.is_torn_top_up_within(gap, torn.tap.amount_minor)), None)
+        return next((gap for gap in gaps if self._drafter.is_torn_top_up_within(gap, torn)), None)
 
     def _witnesses(self, card: bytes) -> list[WitnessedRecord]:
         """Add what revoked devices saw after their cutoff, if a trusted device signed it: no thief can forge that."""

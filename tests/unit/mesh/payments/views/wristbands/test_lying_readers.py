@@ -1,5 +1,6 @@
 """The damage that dishonest readers can do, alone or colluding, and how revocation ends it (docs/spec/chips.md)."""
 
+import random
 import re
 from collections.abc import Iterable
 from itertools import permutations
@@ -34,6 +35,7 @@ from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.paths import TREE
 from tests.support.register.checkout import MAC_KEY, World, greens
 from tests.support.rules import config_log, make_config, make_wristbands_view
+from tests.support.settlement.auditor import Deliveries, audit, build_views
 
 VENUE = Venue("Lying readers")
 TILL, BAR = VENUE.device("till", Role.TILL), VENUE.device("bar", Role.READER)
@@ -193,6 +195,18 @@ def test_reissue_does_not_contradict_a_sale() -> None:
     assert scenario.balance(scenario.view_after_revoking(LIAR)) == -900
     known_to_till.sell(scenario.bar, 650)
     assert scenario.balance(scenario.view_after_revoking(LIAR)) == -650, "a tap that read the chip does"
+
+
+@pytest.mark.parametrize(("rules", "balance_minor"), [(7, 0), (8, -900)])
+def test_sale_beside_a_reissue_counts_from_rules_8_in_the_views_and_the_audit(rules: int, balance_minor: int) -> None:
+    scenario, manager = Scenario(None), config_log(VENUE, rules)
+    known_to_till = scenario.band.clone()
+    scenario.band.sell(scenario.liar, 900)
+    Wristband(VENUE, 2).reissue(scenario.till, known_to_till, 5000)
+    manager.append(Kind.REVOCATION, VENUE.revocation(LIAR, (scenario.liar, scenario.liar.head_seq)))
+    arrived = Deliveries(VENUE.root, [validate_batch(log.log_id, log.entries) for log in (manager, *scenario.logs)])
+    assert scenario.balance(build_views(arrived).cards) == balance_minor
+    assert audit(arrived, random.Random(0), rules).balances[scenario.band.card] == balance_minor
 
 
 @pytest.mark.proves("B10")
