@@ -2,7 +2,7 @@
 
 import random
 from collections import defaultdict
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
@@ -83,6 +83,9 @@ class Network:
         self.standings_oracle.on_signed(batch, ledger)
         self._written[batch.log_id].append(batch)
         self._to_download.append(batch)
+
+    def on_signatures_skipped(self, device: str, first_seq: int, entries: Sequence[bytes], log_key: bytes) -> None:
+        pass
 
     def on_conflict_proven(self, device: str, conflict: object) -> None:
         pass
