@@ -108,6 +108,9 @@ EPISODES = {
         "top_up pay_out copy top_up=50#6!ac thief.buy give_to_guest buy=2 partition pay_out lose top_up@B=30"
     ),
     "torn_balance_sync_needs_no_correction": "top_up split_order@B=2#22!c ask_at_till#3!acrx",
+    "lost_cup_returns_hide_a_clones_payout": (
+        "top_up=300 partition@C copy thief.pay_out lose revoke invent_returns@C=50 pay_out@B lose@C revoke find"
+    ),
     "till_is_found_with_a_stopped_clock": "stop_clock@B lose@B write_off find",
     "top_up_returned_after_a_cutoff": "top_up=50 partition top_up=50#2!ac buy@C=8 lose revoke find",
     "cancelled_sale_after_an_untrusted_one": "top_up=30 partition@B buy@B lose@B revoke buy@C!acr find top_up=90",

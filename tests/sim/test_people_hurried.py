@@ -145,6 +145,9 @@ STORIES = {
     "torn_top_up_moves_no_purchase_behind_a_block": f"{TORN} buy@B lose_wristband report_loss thief.buy@B=5 {WAIT}",
     "torn_top_up_moves_no_purchase_behind_a_replacement": f"{TORN} buy@B {WAIT} lose_wristband ask_at_till",
     # Clones
+    "finder_of_the_guests_copy_uses_up_no_reimbursement": (
+        f"top_up=300 copy partition thief.buy buy@B=5 {REPLACED} thief.buy@B"
+    ),
     "clone_is_reimbursed": CLONED,
     "unsynced_top_ups_hide_a_second_copy": (
         "top_up=50 partition@B copy top_up top_up top_up copy spree@B ceiling:1000000"
@@ -170,6 +173,10 @@ STORIES = {
         "partition@B place_register@B top_up=300 buy@B lose_wristband connect@B ask_at_till void_sale@B"
     ),
     "lost_load_that_was_spent_at_once_is_a_named_guess": f"{TICKET} partition@B load@B buy@B=30 lose@B check_balance",
+    "lost_payout_beside_a_withdrawn_charge_is_a_named_guess": (
+        f"{TICKET} top_up@B=100 load@B cancel_credit import_list charge_tickets pay_again import_list partition@B "
+        "pay_out@B lose@B check_balance"
+    ),
     "trader_forges_a_sale": "top_up=50 buy@C steal@C forge=30 revoke commission:10",
     # Drawers
     "torn_top_up_is_in_the_drawer_once": f"{OWN_TILL} enter_float top_up top_up=20!bc count_drawer",

@@ -30,6 +30,7 @@ from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import superseding
 from mesh.payments.views.wristbands.allowance import is_interrupted_allowance
 from mesh.payments.views.wristbands.balance import direct_amounts
+from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.gap_search import HistoryGap, search_history
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.losses import suspense_transactions
@@ -107,7 +108,7 @@ class TapSearch:
         remaining = _drop_aborts_and_balance_syncs(
             gaps, _chip_shortfall_minor(account), is_credited=self._credits_syncs
         )
-        for gap, sync_minor, shortfall_minor in remaining:
+        for gap, sync_minor in remaining:
             if gap.is_untrusted:
                 continue  # It has an entry, from which it is drafted below.
             is_revised = with_posted and gap.record.hash in posted
@@ -116,7 +117,7 @@ class TapSearch:
                     yield replace(found, draft=superseding(account, found.draft))
                 continue
             first, *others = self._drafter.draft_gap(gap.from_own_history(), credited_minor)
-            may_be_payout = first.draft.sales_minor > 0 and _empties_account_at_till(gap, shortfall_minor)
+            may_be_payout = first.draft.sales_minor > 0 and _may_empty_account(gap, _chip_excess_minor(account, gaps))
             first = replace(first, balance_sync_minor=0 if self._credits_syncs else sync_minor)
             for found in (replace(first, may_be_payout=may_be_payout), *others):
                 credited_minor -= max(0, found.draft.top_ups_minor)
@@ -307,8 +308,8 @@ def _chip_shortfall_minor(account: WristbandAccount) -> int:
 
 def _drop_aborts_and_balance_syncs(
     gaps: Iterable[HistoryGap], shortfall_minor: int, *, is_credited: bool
-) -> Iterator[tuple[HistoryGap, int, int]]:
-    """Yield the gaps without cancelled taps, each with any possible balance sync and the shortfall after it.
+) -> Iterator[tuple[HistoryGap, int]]:
+    """Yield the gaps without cancelled taps, each with its credit if that may be a balance sync.
 
     A balance sync raises the chip to its account, and moves no money. A top-up of that amount leaves the same record,
     so the guest is credited, and the venue risks that amount (spec/adjustments.md, "What the office drafts"). Earlier
@@ -328,9 +329,9 @@ def _drop_aborts_and_balance_syncs(
         on_copies_minor = cancelled_debits_by_seq[gap.extent.last_seq]
         if _may_sync_balance(gap, shortfall_minor - on_copies_minor):
             sync_minor, shortfall_minor = shortfall_minor - on_copies_minor, 0
-            yield _without_credit(gap, 0 if is_credited else sync_minor), sync_minor, 0
+            yield _without_credit(gap, 0 if is_credited else sync_minor), sync_minor
         else:
-            yield gap, 0, shortfall_minor - on_copies_minor
+            yield gap, 0
 
 
 def _may_sync_balance(gap: HistoryGap, shortfall_minor: int) -> bool:
@@ -345,10 +346,19 @@ def _maybe_unpaid_minor(draft: ManagerAdjustment, sync_minor: int, torn: Unfinis
     return next((minor for minor in (sync_minor, torn_minor) if 0 < minor <= draft.top_ups_minor), 0)
 
 
-def _empties_account_at_till(gap: HistoryGap, shortfall_minor: int) -> bool:
-    """Return True if a till left exactly what the chip shows beyond its account, as a payout does."""
+def _chip_excess_minor(account: WristbandAccount, gaps: Iterable[HistoryGap]) -> int:
+    """Return the most that the chip can ever have shown beyond its account, even through a debit that was withdrawn."""
+    bodies = (signed.body for signed in signed_adjustments(account.claims))
+    adjusted = [body.wristband_minor for body in bodies if not body.posts_taps and body.reason is not Reason.EXPIRY]
+    carried = [carried.amount_minor for carried in account.carried]
+    cancelled = [-gap.change_minor for gap in gaps if gap.is_cancelled]
+    return -sum(min(0, amount_minor) for amount_minor in (*adjusted, *carried, *cancelled))
+
+
+def _may_empty_account(gap: HistoryGap, excess_minor: int) -> bool:
+    """Return True if a till left no more than the chip may have shown beyond its account, as a payout does."""
     is_at_till = any(Role.TILL in writer.roles for writer in gap.witness.writers)
-    return is_at_till and shortfall_minor < 0 and gap.record.balance == -shortfall_minor
+    return is_at_till and 0 < gap.record.balance <= excess_minor
 
 
 def _without_credit(gap: HistoryGap, left_out_minor: int) -> HistoryGap:

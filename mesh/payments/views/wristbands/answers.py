@@ -8,13 +8,14 @@ from dataclasses import dataclass, replace
 from mesh.core.kinds import Operation
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.above_cap import above_cap_minor, unseen_minor
 from mesh.payments.views.wristbands.account import Basis, WristbandAccount, index_by_record_read
 from mesh.payments.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, build_case, select_branch
 from mesh.payments.views.wristbands.charges import ChargeDraft, draft_transfers
 from mesh.payments.views.wristbands.late_purchases import ancestry
-from mesh.payments.views.wristbands.other_hands import choose_guest_branch
+from mesh.payments.views.wristbands.other_hands import choose_guest_branch, untapped_branch
 from mesh.payments.views.wristbands.preview import preview_balance
 from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
 from mesh.payments.views.wristbands.reimbursements import reimbursable_minor
@@ -156,11 +157,24 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
         left_out |= records - finders - _finders_taps(source, case, replaced)
     copies = chips.torn if chips.is_single else chips.shown
     kept = case.guest_branch or min(copies, key=lambda branch: (_may_be_torn(branch), bought_minor(branch)))
+    if case.guest_branch is None and (found := _finders_taps_on(source, case, kept, replaced)):
+        # A decision credits nothing on the kept branch, so the finder's taps would use up the clone's reimbursement.
+        left_out |= set(kept.records) - found
+        kept = untapped_branch(source, case.account, case.conflict.facts[0])
     with suppress(CannotResolve):
         credit = draft_decision(source, case, CaseAction.CREDIT, kept, config, records - left_out)
         if credit.account.balance_minor >= case.account.balance_minor:
             return credit
     return draft_closure(case, config, is_deferred=False)  # An earlier credit is larger.
+
+
+def _finders_taps_on(
+    source: CaseSource, case: DoubleSpendCase, branch: Branch, replaced: ReplacedAccount | None
+) -> frozenset[bytes]:
+    """Return those that have no case of their own, because the replacement continued another copy's history."""
+    if any(tap.transaction.operation == MOVED_AWAY for tap in branch.taps):
+        return frozenset()
+    return _finders_taps(source, case, replaced).intersection(branch.records) - case.account.disputed
 
 
 def _may_be_torn(branch: Branch) -> bool:

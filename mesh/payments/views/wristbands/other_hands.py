@@ -117,7 +117,7 @@ def choose_guest_branch(
     # Branches that were disputed before stay so, because none of them need be the guest's.
     earlier = case.account.disputed.intersection(record for branch in rest for record in branch.records)
     undisputed = [branch for branch in rest if branch.first_record not in earlier]
-    kept = undisputed[0] if len(undisputed) == 1 else _untapped_branch(source, case.account, case.conflict.facts[0])
+    kept = undisputed[0] if len(undisputed) == 1 else untapped_branch(source, case.account, case.conflict.facts[0])
     return Selection(case, kept, named | earlier.difference(kept.records))
 
 
@@ -203,12 +203,12 @@ def _open_case(source: CaseSource, card: bytes, account: WristbandAccount, start
     if any(tap.consumed == start.consumed and tap != start for tap in account.history):
         problem = f"tap {branch_name(start.written)} is invalid, or is part of another case"
         raise NoSuchCase(problem, ShowCase(wristband_number(card)).phrase(". See '{}'", ""))
-    (untapped,) = _untapped_branch(source, account, start).taps
+    (untapped,) = untapped_branch(source, account, start).taps
     fork = describe_fork([untapped.transaction, start], index_by_record_read(account.history), Basis.CLAIM)
     return build_case(source, card, account, fork)
 
 
-def _untapped_branch(source: CaseSource, account: WristbandAccount, rival: Transaction) -> Branch:
+def untapped_branch(source: CaseSource, account: WristbandAccount, rival: Transaction) -> Branch:
     """Return the branch of a guest who made no tap after the record that `rival` consumed."""
     record = rival.consumed
     stand_in = (find_neighbour(account, record) or rival).as_stand_in(record, record)

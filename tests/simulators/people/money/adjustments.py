@@ -310,8 +310,20 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
         else:
             for deal in writes:
                 deal.is_guessed |= deal.is_cancelled
+            _note_hidden_fork(festival, writes, taps)
     if signed and count_as is CountAs.TICKET:
         _check_ticket(festival, guest, band, real, signed)
+
+
+def _note_hidden_fork(festival: Festival, writes: list[Deal], taps: list[Deal]) -> None:
+    """A gap begins after a copy's record if the write with that counter is lost. No data tells the two apart."""
+    office = festival.venue.office.name
+    skipped = writes[-1].previous if len(writes) > 1 else None
+    if skipped is None or festival.venue.knowledge.knows(office, skipped.moment):
+        return
+    for deal in taps:
+        if deal is not skipped and deal.states and deal.states[-1].writes == skipped.states[-1].writes:
+            deal.is_guessed = skipped.is_guessed = True
 
 
 def _vouch_for_moves(festival: Festival, doubted: list[Deal]) -> None:

@@ -16,6 +16,7 @@ from mesh.office.traders.accounts import Accounts
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.statement import Contents
+from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from tests.simulators.people.money import (
@@ -86,7 +87,9 @@ def settle(festival: Festival) -> None:
             break
     for held in plan_run(festival.office, festival.claims).held:
         # The balance is paid, and nobody can prove the rest.
-        if held.reasons in {(ClaimHold.REJECTED_CREDIT,), (ClaimHold.CHARGED_CASH,)}:
+        is_unprovable = held.reasons in {(ClaimHold.REJECTED_CREDIT,), (ClaimHold.CHARGED_CASH,)}
+        is_rejected_replacement = held.reasons == (Hold.DOUBLE_REISSUE,) and not held.amount_minor
+        if is_unprovable or is_rejected_replacement:
             payouts.dismiss_claims(festival, held.wristband)
     adjustments.expire(festival, _NO_STEP)
     venue.sync()
