@@ -23,11 +23,12 @@ def list_versions(views: DeviceViews) -> dict[str, str]:
     deliveries = [delivery.encode() for delivery in views.stock.deliveries()]
     counts = [count.encode() for count in views.stock.counts.trusted()]
     stock = b"".join(sorted(deliveries + counts))
+    switches = b"".join(switch.entry_id for switch in views.sold_out.in_force())
     digests = {
         "Prices": prices and prices.digest,
         "Staff": staff and staff.digest,
         "Stock": stock and hashlib.sha256(stock).digest(),
-        "Settings": config and config.digest,
+        "Settings": config and (hashlib.sha256(config.digest + switches).digest() if switches else config.digest),
     }
     return {label: digest.hex() for label, digest in digests.items() if digest}
 

@@ -130,6 +130,7 @@ class Office:
         remove_remains(venue)
         if venue != self.venue:
             self._use_directory(venue)
+        self._resources.enter_context(self.sync.session.activated())
         self._start_thread(trio.run, self._run_until_stopped, self.sync.run)
         self._start_thread(trio.run, self._run_until_stopped, self.joining.run)
         self._start_thread(trio.run, self._run_until_stopped, self.hosting.run)

@@ -1,7 +1,8 @@
 """Background sync: the manager device stays on the mesh, and steps aside whenever a command or a form needs it.
 
 Commands and forms therefore open the manager as they always do (:func:`mesh.shell.system.lock.share_directory`).
-Whatever they appended is published as soon as the sync resumes.
+Whatever they appended is published as soon as the sync resumes. The frequent actions, which need no preview, borrow the
+sync's device instead (:mod:`mesh.office.session`).
 """
 
 import threading
@@ -17,16 +18,17 @@ import trio
 from gateway.forwarding.office_uplink import OfficeUplink, run_office_uplink
 from gateway.office.confirmations import ListConfirmations
 from gateway.office.progress import describe_failure
-from mesh.core.log_flags import is_decision_log
 from mesh.errors import LocalError
 from mesh.messages import _, join
 from mesh.office.hosted import LEDGER_DIRECTORY, is_superseded
 from mesh.office.ledger_link import sync_after_round
-from mesh.office.publishing import PublishingRound
+from mesh.office.manager import open_manager
+from mesh.office.publishing import PublishingRound, own_version
 from mesh.office.registry_recovery import recover_registry
+from mesh.office.session import Loan, OfficeSession
 from mesh.office.venue import build_bootstrap
 from mesh.payments.device.connection import TAKEOVER_S, Connection
-from mesh.payments.running.device import Device, open_device
+from mesh.payments.running.device import Device
 from mesh.payments.service.status import StatusReporter
 from mesh.payments.service.status_socket import StatusSocketError, serve_status
 from mesh.progress import Update, use_display
@@ -70,6 +72,7 @@ class BackgroundSync:
     ) -> None:
         self.ledger = ledger
         """The ledger's address, if it overrides the venue configuration."""
+        self.session = OfficeSession(venue)
         self._venue = venue
         self._directory = venue / MANAGER_DIRECTORY
         self._given_settings = settings
@@ -85,7 +88,7 @@ class BackgroundSync:
         self.confirmations = ListConfirmations(self._directory)
         self._saved_at = self._republish_at = 0.0
         self._connected_at = time.time()
-        self._published: object = None
+        self._published: int | None = None
         self._discovered: set[str] = set()
         self._is_paused = self._has_started = False
         self._round_wanted: threading.Event | None = None
@@ -175,7 +178,7 @@ class BackgroundSync:
         if not self._has_started:
             await build_bootstrap(self._venue)  # Logs any change that an interrupted command left out.
             self._has_started = True
-        async with open_device(self._directory) as device:
+        async with open_manager(self._venue) as device:
             self.confirmations = ListConfirmations(self._directory)  # A command may have added some.
             self._connected_at = time.time()
             async with trio.open_nursery() as nursery:
@@ -190,13 +193,15 @@ class BackgroundSync:
                 device.alerts.add_source(device.timekeeper.alerts)
                 nursery.start_soon(device.timekeeper.run, network.share_clock, lambda text: None)
                 nursery.start_soon(self._keep_observing, device, uplink)
-                while not self._must_disconnect(settings):  # noqa: ASYNC110  # Another process asks.
-                    await trio.sleep(POLL_S)
+                async with self.session.lend(device) as loan:
+                    while not self._must_disconnect(settings, loan):  # noqa: ASYNC110  # Another process asks.
+                        await trio.sleep(POLL_S)
                 nursery.cancel_scope.cancel()
             await device.checkpoints.wait_until_saved()
 
-    def _must_disconnect(self, settings: NetworkSettings) -> bool:
-        return self._is_paused or is_awaited(self._directory) or settings != self._settings or self._has_handed_over()
+    def _must_disconnect(self, settings: NetworkSettings, loan: Loan) -> bool:
+        is_needed = self._is_paused or is_awaited(self._directory)
+        return is_needed or loan.has_ended or settings != self._settings or self._has_handed_over()
 
     async def _serve_status(self, device: Device) -> None:
         """The night report asks the running program for its links."""
@@ -237,7 +242,7 @@ class BackgroundSync:
         """Publish to every device when there is something new."""
         recover_at = trio.current_time() + RECOVER_S
         while True:
-            if self._round_wanted is not None or self._published != _own_heads(device) or self._has_latecomers(device):
+            if self._round_wanted is not None or self._published != own_version(device) or self._has_latecomers(device):
                 await self._publish(device, network, uplink)
             elif trio.current_time() >= recover_at:
                 peers = device.node.status(trio.current_time()).peers
@@ -257,7 +262,7 @@ class BackgroundSync:
             return any(self.confirmations.lacking(device.views, trusted).values())
 
     async def _publish(self, device: Device, network: Network, uplink: OfficeUplink) -> None:
-        heads, wanted = _own_heads(device), self._round_wanted
+        version, wanted = own_version(device), self._round_wanted
         publishing = PublishingRound(device, network, open_authority(self._venue / AUTHORITY_DIRECTORY).released())
         await publishing.run()
         has_ledger = await sync_after_round(uplink, publishing)
@@ -267,16 +272,10 @@ class BackgroundSync:
         recover_registry(self._venue, device, has_synced=publishing.was_in_sync or has_ledger)
         self._discovered = set(publishing.discovered)
         self.reached_serials = {peer.serial for peer in publishing.reached.values()}
-        self._published, self._reached = heads, (len(publishing.reached), has_ledger)
+        self._published, self._reached = version, (len(publishing.reached), has_ledger)
         if network.settings != self._settings:
             network.settings = self._settings
             await network.move(device.node.zone)
         if wanted is not None:
             self._round_wanted = None
             wanted.set()
-
-
-def _own_heads(device: Device) -> object:
-    logs = device.node.frontier.logs
-    own = (log_id for log_id in device.own_logs if log_id in logs and is_decision_log(logs[log_id].genesis))
-    return {log_id: logs[log_id].heads() for log_id in own}

@@ -166,6 +166,8 @@ class Kind(IntEnum):
     """The count of a trader's lost till, or the expiry of the debt to unknown guests; control lane."""
     UNFINISHED_DEPOSITS = 87
     """The returned deposits in a torn refund that an END entry lists; control lane."""
+    SOLD_OUT = 88
+    """A manager's statement that a product is sold out, or back on sale; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

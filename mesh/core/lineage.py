@@ -1,13 +1,35 @@
 """The order of one author's logs.
 
-A payment device lists all its earlier logs in each genesis, which takes quadratic space. In a *chained* mesh, a genesis
-lists only the heads of its lane that no other genesis lists, usually one, and its nonce has the log's number.
+A register or gateway lists all its earlier logs in each genesis, which takes quadratic space. A *chained* genesis lists
+only the heads that no other genesis lists, usually one, and its nonce has the log's number. An office's manager writes
+those, and so do the members of a chained mesh, who have one chain for each lane.
 """
 
+from collections.abc import Iterable
+
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Genesis, KnownHead
-from mesh.core.kinds import Lane
+from mesh.core.kinds import Lane, Role
 from mesh.core.log_flags import stated_log_number
 from mesh.limits import CHAINED_HEADS_MAX
+
+
+def is_office(device: DeviceCertificate) -> bool:
+    """Return True for a manager without other roles. It signs no taps, whose aborts rest on a full list of logs."""
+    return device.roles == {Role.MANAGER}
+
+
+def unlisted_heads(heads: Iterable[KnownHead], geneses: Iterable[Genesis]) -> list[KnownHead]:
+    """Return the heads that none of `geneses` lists, in their order."""
+    listed = {head.id for genesis in geneses for head in genesis.known_heads}
+    return [head for head in heads if head.id not in listed]
+
+
+def is_successor(genesis: Genesis, log_id: bytes, earlier: Genesis) -> bool:
+    """Return True if the author had the log `log_id`, which begins with `earlier`, when it signed `genesis`."""
+    if (number := stated_log_number(genesis)) is not None:
+        return number > log_number(earlier)
+    return any(head.log_id == log_id for head in genesis.known_heads)
 
 
 def log_number(genesis: Genesis) -> int:
@@ -51,5 +73,5 @@ class Lineage:
         logs = sorted(self._logs.copy().values(), key=lambda log: log_order(log[0]))
         if not self._is_chained:
             return [head for _, head in logs]
-        listed = {head.id for genesis, _ in logs for head in genesis.known_heads}
-        return [head for genesis, head in logs if genesis.lane is lane and head.id not in listed][-CHAINED_HEADS_MAX:]
+        heads = (head for genesis, head in logs if genesis.lane is lane)
+        return unlisted_heads(heads, (genesis for genesis, _ in logs))[-CHAINED_HEADS_MAX:]

@@ -66,10 +66,12 @@ def flagged_nonce(flags: LogFlag, random_nonce: bytes, night: int | None = None,
     return with_prefix(flagged_prefix(flags, night, bar_tag), random_nonce)
 
 
-def numbered_nonce(random_nonce: bytes, number: int) -> bytes:
-    """Overwrite the beginning of a random nonce with a log's number, or with the highest that fits."""
-    start = _PREFIX + bytes([LogFlag.NUMBERS_LOGS]) + min(number, 256**_NUMBER_BYTES - 1).to_bytes(_NUMBER_BYTES, "big")
-    return with_prefix(start, random_nonce)
+def numbered_nonce(nonce: bytes, number: int) -> bytes:
+    """Put a log's number, or the highest that fits, into a nonce. That keeps its flags, but not its night or bar."""
+    flags = LogFlag(nonce[len(_PREFIX)] if nonce.startswith(_PREFIX) else 0)
+    flags = (flags | LogFlag.NUMBERS_LOGS) & ~(LogFlag.NUMBERS_NIGHTS | LogFlag.STATES_BAR)
+    encoded_number = min(number, 256**_NUMBER_BYTES - 1).to_bytes(_NUMBER_BYTES, "big")
+    return with_prefix(flagged_prefix(flags) + encoded_number, nonce)
 
 
 def has_flag(genesis: Genesis, flag: LogFlag) -> bool:

@@ -8,6 +8,7 @@ restarts, and leads every replica that receives it to the same verdict.
 * An *empty* log, which has only its genesis, never takes the place of a log with entries. Released readers open two
   at every start.
 * Entries up to a revocation's cutoff are always admitted.
+* An office opens a log for each command. It may have many, but their geneses count towards its bytes.
 """
 
 from collections.abc import Iterable
@@ -19,11 +20,15 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
 from mesh.core.kinds import SELLING, Lane, Role
+from mesh.core.lineage import is_office
 from mesh.core.revocation import Revocations
 
 MIB: Final = 1024 * 1024
 DEFERRED_PER_LANE_MAX: Final = 16
 """Refused empty logs of one device and lane whose genesis stays in memory, in case entries follow."""
+CHAINED_LOGS_FACTOR: Final = 8
+"""An office may have this many times the logs of a manager whose geneses list all its logs."""
+_FULL_GENESIS_BYTES: Final = 30_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +37,7 @@ class Quota:
 
     logs: int
     size_bytes: int
+    counts_geneses: bool = False
 
 
 def quota_of(roles: frozenset[Role], lane: Lane) -> Quota:
@@ -45,10 +51,16 @@ def quota_of(roles: frozenset[Role], lane: Lane) -> Quota:
     )
 
 
+def _office_quota(unchained: Quota) -> Quota:
+    """The bytes are those that `unchained` allows with the largest geneses, which earlier releases wrote."""
+    size_bytes = unchained.size_bytes + unchained.logs * _FULL_GENESIS_BYTES
+    return Quota(CHAINED_LOGS_FACTOR * unchained.logs, size_bytes, counts_geneses=True)
+
+
 def _device_quota(device: DeviceCertificate, lane: Lane) -> Quota:
     default, signed = quota_of(device.roles, lane), device.quota
     if signed is None:
-        return default
+        return _office_quota(default) if lane is Lane.CONTROL and is_office(device) else default
     if lane is Lane.MONEY:
         return Quota(signed.logs, signed.size_bytes or default.size_bytes)
     return Quota(max(signed.logs, default.logs), default.size_bytes)
@@ -65,7 +77,7 @@ class Usage:
     used_logs: set[bytes] = field(default_factory=set)
     """The logs that are not empty."""
     size_bytes: int = 0
-    """Size of the entries on all branches. Geneses are left out: the number of logs bounds them."""
+    """Size of the entries on all branches. Geneses are usually left out: the number of logs bounds them."""
 
     @property
     def share(self) -> float:
@@ -85,7 +97,8 @@ class Usage:
     def has_room(self, log_id: bytes, last_seq: int) -> bool:
         """Return True if the quota allows a batch that ends at `last_seq`."""
         if last_seq == 0:
-            return log_id in self.logs or len(self.logs) <= self.quota.logs
+            has_bytes = not self.quota.counts_geneses or self.size_bytes <= self.quota.size_bytes
+            return log_id in self.logs or (len(self.logs) <= self.quota.logs and has_bytes)
         has_slot = log_id in self.used_logs or len(self.used_logs) <= self.quota.logs
         return has_slot and self.size_bytes <= self.quota.size_bytes
 
@@ -116,6 +129,8 @@ class Quotas:
     def charge(self, genesis: Genesis, log_id: bytes, size_bytes: int) -> Usage:
         """Count a stored log and newly stored bytes of it (:func:`charged_bytes`). Never refuses."""
         usage = self.usage(genesis.certificate, genesis.lane)
+        if usage.quota.counts_geneses and log_id not in usage.logs:
+            usage.size_bytes += len(genesis.entry)
         usage.logs.add(log_id)
         if size_bytes:
             usage.used_logs.add(log_id)

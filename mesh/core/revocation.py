@@ -9,7 +9,7 @@
   ancestors are valid. Unlisted logs of the device are untrusted.
 * The venue root signs ``"tapmesh/revocation/1" || CBOR [1, serial, number, cut]``, so any device may relay it.
 * A *chained* statement, version 2, also keeps the heads that the genesis of each kept log lists, and so on. A position
-  in the statement overrides those, and `EXCLUDED` ends the chain. Only a chained mesh accepts it.
+  in the statement overrides those, and `EXCLUDED` ends the chain. It fits any number of chained logs.
 
 Statements merge independently of their order (docs/spec/revocation.md):
 
@@ -29,6 +29,7 @@ from mesh.core.certificate import SERIAL_BITS_MAX, VenueRoot
 from mesh.core.chain import Genesis
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, NO_PREV, SIGNATURE_BYTES, Position
+from mesh.core.lineage import log_order
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
 
@@ -72,7 +73,7 @@ def parse_revocation(body: bytes, root: VenueRoot) -> RevocationStatement:
             pass
         case _:
             raise BadStatement("a revocation is [1, serial, number, cut, signature]")
-    is_chained = root.is_chained and version == CHAINED_STATEMENT_VERSION
+    is_chained = version == CHAINED_STATEMENT_VERSION
     if version != STATEMENT_VERSION and not is_chained:
         raise BadStatement(f"a revocation of version {version} is not known here: update this program")
     cut = _parse_cutoff(positions)
@@ -133,6 +134,29 @@ def _parse_cutoff(positions: list[Value]) -> dict[bytes, Position]:
     return cut
 
 
+def required_positions(cutoff: Mapping[bytes, Position], geneses: Mapping[bytes, Genesis]) -> set[bytes]:
+    """Return the logs that a chained statement must list to keep exactly `cutoff`, as far as `geneses` show."""
+    implied: dict[bytes, Position] = {}
+    for head in (head for log_id in cutoff.keys() & geneses.keys() for head in geneses[log_id].known_heads):
+        position = Position(head.seq, head.id)
+        implied[head.log_id] = max(position, implied.get(head.log_id, position))
+    return {log_id for log_id in cutoff.keys() | implied.keys() if cutoff.get(log_id) != implied.get(log_id)}
+
+
+def chain_cutoff(cutoff: Mapping[bytes, Position], geneses: Mapping[bytes, Genesis]) -> dict[bytes, Position] | None:
+    """Return the positions of a chained statement that keeps `cutoff`, or None if too many are required."""
+    listed = required_positions(cutoff, geneses)
+    if (spare := REVOCATION_CUT_LOGS_MAX - len(listed)) < 0:
+        return None
+    # A node that lacks a log cannot trust the earlier ones, back to the next that is listed. Most lack the newest.
+    implied = sorted(
+        (cutoff.keys() & geneses.keys()) - listed, key=lambda log_id: log_order(geneses[log_id]), reverse=True
+    )
+    if half := spare // 2:
+        listed.update(implied[:half], implied[half :: len(implied) // half + 1])
+    return {log_id: cutoff.get(log_id, EXCLUDED) for log_id in listed}
+
+
 class _Cutoff:
     """The positions that a chained statement keeps, as far as the known geneses show them."""
 
@@ -188,6 +212,20 @@ class Revocations:
         if statement.is_chained:
             self._chained[serial][statement.body] = _Cutoff(statement, self._geneses.setdefault(serial, {}))
         return True
+
+    def copy(self) -> Revocations:
+        """Return revocations to which statements can be added separately."""
+        other = Revocations()
+        other._geneses = {serial: geneses.copy() for serial, geneses in self._geneses.items()}
+        for statement in (statement for serial in self.serials() for statement in self.holding(serial)):
+            other.add(statement)
+        return other
+
+    def kept_by(self, statement: RevocationStatement) -> Mapping[bytes, Position]:
+        """Return the whole cutoff of any statement, including what the known geneses add to a chained one."""
+        if not statement.is_chained:
+            return statement.cut
+        return _Cutoff(statement, self._geneses.get(statement.serial, {})).positions
 
     def __bool__(self) -> bool:
         return bool(self._in_force)

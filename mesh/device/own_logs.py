@@ -1,7 +1,7 @@
 """Signs and chains a device's own entries before they are stored.
 
 Each process lazily opens a new log per lane and never appends to an older one, so a restored backup or a second process
-cannot equivocate by accident. Each genesis lists the stored heads of the device's earlier logs. Settlement
+cannot equivocate by accident. Each genesis lists heads of the device's earlier logs (`mesh.core.lineage`). Settlement
 acknowledgements go to a control log of their own, so that revocations and keys never queue behind them.
 
 Heads advance only after a commit. If signed entries are never committed, their seqs are spent and a new log is opened.
@@ -11,10 +11,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from mesh.core.chain import NONCE_BYTES, EntryBatch, KnownHead, encode_genesis, validate_batch
+from mesh.core.chain import NONCE_BYTES, EntryBatch, Genesis, KnownHead, encode_genesis, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.core.kinds import Kind, Lane
-from mesh.core.lineage import Lineage
+from mesh.core.lineage import Lineage, log_number, unlisted_heads
 from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, numbered_nonce, with_prefix
 from mesh.ports import EntrySigner
 
@@ -67,6 +67,9 @@ class OpenLogs:
         """The last committed entry of each slot."""
         self.lineage: Lineage | None = None
         """If set, it numbers each new log and chooses the heads that its genesis lists."""
+        self.next_number: int | None = None
+        """The number of the next log, after :meth:`chain_to`."""
+        self._newest_heads: list[KnownHead] = []
         self._nonce_prefixes: dict[LogSlot, bytes] = {}
         self._recovered = RecoveredLogs()
         self._geneses: dict[LogSlot, KnownHead] = {}
@@ -80,6 +83,24 @@ class OpenLogs:
         if prefix != self._nonce_prefixes.get(slot):
             self._nonce_prefixes[slot] = prefix
             self._prepared.pop(slot, None)
+
+    def chain_to(self, newest: Mapping[KnownHead, Genesis]) -> None:
+        """Number further logs, and list only what the `newest` earlier ones do not. Those lead to all the others."""
+        self._newest_heads = list(newest)
+        self.earlier = unlisted_heads(newest, newest.values())
+        self.next_number = max(map(log_number, newest.values()), default=-1) + 1
+
+    def take_over(self, previous: OpenLogs) -> None:
+        """Continue the chained logs that this process had open when it last used the device, if the store ends there.
+
+        Otherwise another process has written since, or a backup was restored. A new log then lists what is stored, so
+        that hash links order all of the device's entries. Even a wrong decision here could not fork a log, because
+        only the signer that opened a log continues it, and never at a seq that it has signed.
+        """
+        open_heads = set(previous.heads.values())
+        if open_heads and open_heads == set(self._newest_heads[-len(open_heads) :]) and not self.heads:
+            self.earlier, self.heads, self._geneses = previous.earlier, previous.heads, previous._geneses
+            self._signer = previous._signer
 
     def recover(self, recovered: RecoveredLogs) -> None:
         """List the logs that peers have returned in each money genesis, so that further money entries follow them."""
@@ -110,6 +131,8 @@ class OpenLogs:
         lane = slot if isinstance(slot, Lane) else Lane.CONTROL
         if self.lineage is None:
             nonce = with_prefix(self._nonce_prefixes.get(slot, b""), random_nonce)
+            if self.next_number is not None:
+                nonce = numbered_nonce(nonce, self.next_number)
         else:
             known = self.lineage.predecessors(lane)
             nonce = numbered_nonce(random_nonce, self.lineage.next_number)
@@ -166,3 +189,5 @@ class OpenLogs:
             self.heads[slot] = KnownHead(batch.log_id, batch.last_seq, batch.tip_id)
             if batch.first_seq == 0:
                 self._geneses[slot] = KnownHead(batch.log_id, 0, batch.ids[0])
+                if self.next_number is not None:
+                    self.next_number += 1

@@ -35,6 +35,7 @@ from mesh.office.lists import (
     record_prices,
     record_staff,
 )
+from mesh.office.manager import as_manager
 from mesh.office.renames import NO_RENAMES, Renames
 from mesh.office.sold_out import set_sold_out
 from mesh.office.spreadsheets.grid import Grid, Note
@@ -134,7 +135,7 @@ def import_prices(
 
 def _follow_sold_out(office: OfficeState, after: Catalogue) -> None:
     """The switches go by number, which changes with a product's place among its namesakes."""
-    before, sold_out = office.views.catalogue.current() or Catalogue(()), office.config.sold_out
+    before, sold_out = office.views.catalogue.current() or Catalogue(()), office.sold_out
     old_numbers = {(product.name, product.bars): product.number for product in before.products}
     still_sold_out = sold_out.intersection(old_numbers.values())
     goods, switches = set(after.products).difference(after.deposits), defaultdict[bool, list[int]](list)
@@ -145,7 +146,7 @@ def _follow_sold_out(office: OfficeState, after: Catalogue) -> None:
             switches[is_sold_out].append(product.number)
     for is_sold_out, numbers in sorted(switches.items()):
         try:
-            trio.run(partial(set_sold_out, office.venue, numbers, is_sold_out=is_sold_out))
+            as_manager(office.venue, partial(set_sold_out, numbers=numbers, is_sold_out=is_sold_out))
         except LocalError as error:
             raise LocalError(f"the list was published, but check what is sold out, because {error}") from error
 

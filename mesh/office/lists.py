@@ -31,7 +31,6 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import Refusal, UseNewestRules
-from mesh.payments.running.device import require_edit_quota
 from mesh.payments.views.lists.catalogue import product_name
 from mesh.payments.views.lists.numbering import stable_numbers
 from mesh.payments.views.register.voucher_number import SERIAL_DIGITS, make_voucher_number
@@ -74,8 +73,6 @@ def plan_prices(office: OfficeState, rows: Sequence[PriceRow], renames: Renames 
     catalogue = build_catalogue(rows, current, office.views.catalogue.known(), renames)
     if not rules_of(office.views.money_rules()).has_bars and len({row.name.casefold() for row in rows}) < len(rows):
         raise Refusal("older registers allow only one row per product. Update every device, then ", UseNewestRules())
-    if current != [catalogue]:
-        require_edit_quota(office.usage)
     return catalogue
 
 
@@ -176,7 +173,6 @@ def plan_staff(office: OfficeState, people: Sequence[StaffRow]) -> StaffList:
     supervisors = _supervisors(people, cashiers, before)
     if len(current) == 1 and (before.cashiers, before.supervisors) == (cashiers, supervisors):
         return before
-    require_edit_quota(office.usage)
     return replace(planned, cashiers=cashiers, supervisors=supervisors)
 
 

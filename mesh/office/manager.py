@@ -1,7 +1,7 @@
 """The office's own device."""
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -10,6 +10,7 @@ import trio
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_BYTES_MAX
+from mesh.office.session import NotLent, find_session
 from mesh.payments.entries.manager_adjustment import ADJUSTMENT_KINDS
 from mesh.payments.running.device import Device, open_device, require_edit_quota
 from mesh.payments.service.night import open_holdings
@@ -21,9 +22,13 @@ from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.system.garbage_collector import collect_closed_devices
 
 
-def open_manager(venue: Path) -> AbstractAsyncContextManager[Device]:
+@asynccontextmanager
+async def open_manager(venue: Path) -> AsyncIterator[Device]:
     """Open the manager device in a venue directory. The office reads and publishes everything through it."""
-    return open_device(venue / MANAGER_DIRECTORY)
+    async with open_device(venue / MANAGER_DIRECTORY) as manager:
+        if (session := find_session(venue)) is not None:
+            await session.continue_logs(manager)
+        yield manager
 
 
 def as_manager[Result](venue: Path, action: Callable[[Device], Awaitable[Result]]) -> Result:
@@ -33,6 +38,9 @@ def as_manager[Result](venue: Path, action: Callable[[Device], Awaitable[Result]
         async with open_manager(venue) as manager:
             return await action(manager)
 
+    if (session := find_session(venue)) is not None:
+        with suppress(NotLent):
+            return session.run(action)
     collect_closed_devices()
     return trio.run(run)
 

@@ -13,8 +13,7 @@ from typing import Final
 import trio
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import Role
-from mesh.core.log_flags import is_acknowledgement_log
+from mesh.core.kinds import Lane, Role
 from mesh.limits import BATCH_ENTRIES_MAX, DIALS_MAX, HANDSHAKE_S_MAX
 from mesh.payments.running.device import Device
 from mesh.payments.running.key_distribution import distribute_missing_keys
@@ -37,6 +36,11 @@ _BACKLOG_S: Final = 2.0
 """After this long, a device that is far behind confirms as soon as it has the manager's logs and the control logs."""
 _STALL_S: Final = 4 * QUARANTINE_PAUSE_S
 """Timeout for progress of a peer that is downloading from the manager."""
+
+
+def own_version(manager: Device) -> int:
+    """Return a number that rises with each control entry of the manager. It is cheap enough to poll."""
+    return manager.usage(Lane.CONTROL).size_bytes
 
 
 class PublishingRound:
@@ -135,11 +139,8 @@ class PublishingRound:
 
     def _version(self) -> object:
         """Identify what there is to publish: the venue configuration and the manager's own entries."""
-        logs = self._device.node.frontier.logs
-        own = (logs[log_id] for log_id in self._device.own_logs if log_id in logs)
-        heads = {log.log_id: log.heads() for log in own if not is_acknowledgement_log(log.genesis)}
         document = self._device.venue.document()
-        return None if document is None else document.digest, heads
+        return None if document is None else document.digest, own_version(self._device)
 
     async def _dial(self, batch: Sequence[PeerFound]) -> None:
         peers = tuple(

@@ -21,12 +21,12 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane
-from mesh.core.revocation import Revocations, RevocationStatement, parse_revocation, sign_revocation
+from mesh.core.revocation import Revocations, RevocationStatement, chain_cutoff, parse_revocation, sign_revocation
 from mesh.errors import LocalError
-from mesh.limits import REVOCATION_NUMBER_MAX
+from mesh.limits import REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
 from mesh.office.cutoff.effect import CutoffEffect, preview_cutoff
 from mesh.office.cutoff.history import DeviceHistory, read_history
-from mesh.office.cutoff.plan import Cutoff, CutoffPlan, CutoffPreset, CutoffRequest, plan_cutoff
+from mesh.office.cutoff.plan import CutoffPlan, CutoffPreset, CutoffRequest, plan_cutoff
 from mesh.office.join_codes import open_office
 from mesh.office.key_rollout import KeyStatus, key_status
 from mesh.office.manager import open_manager
@@ -172,9 +172,10 @@ async def _preview(
 ) -> RevocationPreview:
     record = await _read_record(device, certificate)
     current = revocations.holding(certificate.serial)
+    kept = [device.trust.revocations.kept_by(statement) for statement in current]
     if current and request is None:
-        return RevocationPreview(record, CutoffPlan(current[0].cut), CutoffEffect(), is_new=False)
-    earlier = current[0].cut if len(current) == 1 else None  # Conflicting statements are no basis for the next.
+        return RevocationPreview(record, CutoffPlan(kept[0]), CutoffEffect(), is_new=False)
+    earlier = kept[0] if len(current) == 1 else None  # Conflicting statements are no basis for the next.
     plan = plan_cutoff(record.history, request, earlier)
     if plan.cutoff == earlier:
         return RevocationPreview(record, plan, CutoffEffect(), is_new=False)
@@ -235,7 +236,7 @@ async def _revoke(
     review(replace(preview, keys=_keys_afterwards(authority, device, certificate)))
     if not preview.is_new:
         return RevocationResult(certificate, current[0], False, (), (), plan.left_out, rotated)
-    statement = _sign(authority, certificate.serial, revocations.number(certificate.serial), plan.cutoff)
+    statement = _sign(authority, revocations.number(certificate.serial), preview)
     await device.append(Lane.CONTROL, Kind.REVOCATION, statement.body)
     office.free_name(certificate)
     rotated = rotated if current else await rotate(device)
@@ -299,7 +300,7 @@ def _known_revocations(authority: Authority, device: Device) -> Revocations:
     return revocations
 
 
-def _sign(authority: Authority, serial: int, last: int, cutoff: Cutoff) -> RevocationStatement:
+def _sign(authority: Authority, last: int, preview: RevocationPreview) -> RevocationStatement:
     """Sign the statement after number `last`, and store it in the registry."""
     number = last + 1
     if was_copied(authority.directory / ROOT_KEY_FILE):
@@ -308,7 +309,11 @@ def _sign(authority: Authority, serial: int, last: int, cutoff: Cutoff) -> Revoc
         raise LocalError(
             "this device's revocation has been changed too many times; its current revocation stays in effect"
         )
-    body = sign_revocation(authority.key.sign, serial=serial, number=number, cut=cutoff)
+    record, cutoff = preview.record, preview.plan.cutoff
+    chained = chain_cutoff(cutoff, record.history.geneses()) if len(cutoff) > REVOCATION_CUT_LOGS_MAX else None
+    body = sign_revocation(
+        authority.key.sign, serial=record.device.serial, number=number, cut=chained or cutoff, is_chained=bool(chained)
+    )
     statement = parse_revocation(body, authority.root)
     authority.store_revocation(statement)
     return statement

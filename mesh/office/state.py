@@ -3,8 +3,7 @@
 from dataclasses import dataclass
 from pathlib import Path
 
-from mesh.core.kinds import SELLING, Lane
-from mesh.core.quota import Usage
+from mesh.core.kinds import SELLING
 from mesh.errors import LocalError
 from mesh.office.join_codes import read_code_records
 from mesh.office.manager import open_manager
@@ -28,12 +27,12 @@ class OfficeState:
     venue: Path
     views: DeviceViews
     """Only the views that are kept in memory may be used: the lists, the configuration and the membership."""
-    usage: Usage
-    """The manager's share of the control lane's quota."""
+    sold_out: frozenset[int]
+    """The numbers of the products that cannot be ordered."""
 
     @classmethod
     def of(cls, venue: Path, manager: Device) -> OfficeState:
-        return cls(venue, manager.views, manager.usage(Lane.CONTROL))
+        return cls(venue, manager.views, manager.views.sold_out.products())
 
     @property
     def config(self) -> VenueConfig:
@@ -74,4 +73,4 @@ async def load_office(venue: Path, *, read_only: bool = False) -> OfficeState:
             return OfficeState.of(venue, manager)
     identity = load_identity(venue / MANAGER_DIRECTORY)
     with open_stored_state(identity.directory, passive=True) as stored:
-        return OfficeState(venue, stored.views, stored.quotas.usage(identity.certificate, Lane.CONTROL))
+        return OfficeState(venue, stored.views, stored.views.sold_out.products())

@@ -17,7 +17,6 @@ from mesh.payments.entries.clocks import LEDGER
 from mesh.payments.entries.stock import Delivery, StockKey
 from mesh.payments.entries.stock_count import DeviceMark, StockCount
 from mesh.payments.entries.wristband_record import key_id
-from mesh.payments.running.device import require_edit_quota
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.lists.catalogue import product_name
 from mesh.payments.views.lists.stock import StockLevel, StockPlaces
@@ -76,7 +75,6 @@ def plan_delivery(office: OfficeState, quantities: Mapping[tuple[str, int], int]
             )
     delivery = Delivery(quantities, max(repeats, default=-1) + 1)
     require_fit(delivery.encode(), lambda: "Split the list into smaller files")
-    require_edit_quota(office.usage)
     return delivery
 
 
@@ -181,5 +179,4 @@ def expected_stock(count: StockCount, survey: StockSurvey, bar: str, product: in
 
 async def record_count(venue: Path, count: StockCount) -> None:
     async with open_manager(venue) as device:
-        require_edit_quota(device.usage(Lane.CONTROL))
         await device.append(Lane.CONTROL, Kind.STOCK_COUNT, count.encode())

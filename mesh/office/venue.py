@@ -227,7 +227,7 @@ async def repeat_response(venue: Path, name: str) -> tuple[DeviceCertificate, by
 async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:
     """Record pending changes, and return the encoded batches of a bootstrap bundle."""
     manager, authority = venue / MANAGER_DIRECTORY, open_authority(venue / AUTHORITY_DIRECTORY)
-    async with open_device(manager) as device:
+    async with open_manager(venue) as device:
         await record_pending_changes(device, authority)
     return export_bootstrap(load_identity(manager))
 

@@ -113,10 +113,8 @@ class TrustView:
     def assuming(self, serial: int, cutoff: Mapping[bytes, Position]) -> Iterator[None]:
         """Answer queries as if a device were revoked at `cutoff`, for a preview. Fold nothing within the block."""
         actual = self.revocations
-        statements = [statement for other in actual.serials() for statement in actual.holding(other)]
-        self.revocations = Revocations(
-            [*statements, RevocationStatement(serial, actual.number(serial) + 1, cutoff, b"")]
-        )
+        self.revocations = actual.copy()
+        self.revocations.add(RevocationStatement(serial, actual.number(serial) + 1, cutoff, b""))
         self._on_cutoffs_changed()
         try:
             yield

@@ -17,8 +17,7 @@ def own_methods(device: Device) -> frozenset[PaymentMethod]:
 
 
 def sold_out_products(device: Device) -> frozenset[int]:
-    config = device.venue.document()
-    return frozenset() if config is None else config.sold_out
+    return device.views.sold_out.products()
 
 
 def own_trader(device: Device) -> str:

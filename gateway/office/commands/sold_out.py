@@ -14,6 +14,7 @@ from mesh.commands.unpublished import has_devices
 from mesh.core.device_name import folded_name, plain_name
 from mesh.core.text import suggest_name
 from mesh.errors import LocalError
+from mesh.office.manager import as_manager
 from mesh.office.sold_out import describe_product, set_sold_out, sold_out_products, sold_out_warnings
 from mesh.office.state import load_office
 from mesh.payments.entries.catalogue import Catalogue
@@ -45,10 +46,10 @@ def sold_out(products: tuple[str, ...], venue: Path, *, undo: bool, **network: A
     catalogue = office.views.catalogue.current() or Catalogue(())
     if products:
         numbers = [number for typed in products for number in _find_numbers(catalogue, typed)]
-        echo_lines(trio.run(partial(set_sold_out, venue, numbers, is_sold_out=not undo)))
+        echo_lines(as_manager(venue, partial(set_sold_out, numbers=numbers, is_sold_out=not undo)))
         try_publish(venue, **network, subject="change", if_unreached="No register was reached, so none has changed")
     else:
-        names = [describe_product(row) for row in sold_out_products(catalogue, office.config)]
+        names = [describe_product(row) for row in sold_out_products(catalogue, office.sold_out)]
         echo_lines([f"Sold out: {', '.join(names) or 'nothing'}."])
     with open_stored_state(venue / MANAGER_DIRECTORY, passive=True) as stored:
         echo_lines(sold_out_warnings(stored.views, open_authority(venue / AUTHORITY_DIRECTORY).active_devices()))

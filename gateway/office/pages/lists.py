@@ -36,6 +36,7 @@ from mesh.office.list_import import (
     import_staff,
 )
 from mesh.office.list_table import ListTable, price_table, staff_table
+from mesh.office.manager import as_manager
 from mesh.office.sold_out import describe_product, set_sold_out, sold_out_products, sold_out_warnings
 from mesh.office.spreadsheets.columns import heading_keys
 from mesh.office.state import load_office
@@ -78,6 +79,7 @@ def lists(visit: Visit) -> Page:
         stock, menu = stock_levels(replica), partial(_menu, views.catalogue.known(), currency)
         versions = {"prices": _version(views.catalogue.current()), "staff": _version(staff)}
         status, sold_out_status = _list_status(views, devices, visit), sold_out_warnings(views, devices)
+        sold_out = views.sold_out.products()
     prices = [
         product_row(product, first, currency, "sold at") for first in catalogues[:1] for product in first.products
     ]
@@ -97,7 +99,7 @@ def lists(visit: Visit) -> Page:
         sold_out={
             product.number: describe_product(product)
             for first in catalogues[:1]
-            for product in sold_out_products(first, replica.config)
+            for product in sold_out_products(first, sold_out)
         },
         has_rival_prices=len(catalogues) > 1,
         people=[row for row in people if matches(row[0])],
@@ -153,7 +155,7 @@ def switch_sold_out(form: Submission) -> Done:
     number = form.text("sell_out" if is_sold_out else "bring_back")
     if not re.fullmatch("[0-9]{1,10}", number):
         raise LocalError("choose a product. Nothing was changed")
-    return Done(*trio.run(partial(set_sold_out, form.venue, [int(number)], is_sold_out=is_sold_out)))
+    return Done(*as_manager(form.venue, partial(set_sold_out, numbers=[int(number)], is_sold_out=is_sold_out)))
 
 
 @routes.page("/lists/prices.csv")

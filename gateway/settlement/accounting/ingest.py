@@ -249,14 +249,19 @@ class LedgerIngest:
         elif (deferred := self.usage.quotas.deferred(batch.log_id)) is not None and batch.first_seq == 1:
             genesis, batch = deferred, validate_batch(batch.log_id, [deferred.entry, *batch.entries])
             self._admit(genesis, batch)
-            log = self._logs.open_log(batch.log_id, genesis)
+            log = self._open_log(batch.log_id, genesis)
             self._store(log, batch.front(1), parent=None)
             return self._store(log, batch.tail(1), parent=log.heads[0])
         else:
             return BatchResult(BatchStatus.NEED, need_from=0)
         self._admit(genesis, batch)
-        log = self._logs.open_log(batch.log_id, genesis)
-        return self._store(log, batch, parent=None)
+        return self._store(self._open_log(batch.log_id, genesis), batch, parent=None)
+
+    def _open_log(self, log_id: bytes, genesis: Genesis) -> LedgerLog:
+        log = self._logs.open_log(log_id, genesis)
+        for earlier in self._logs.link(log):
+            self._invalidate_log(earlier, 0)
+        return log
 
     def _admit(self, genesis: Genesis, new: EntryBatch) -> None:
         """Check the last signature of a batch of new entries and its author's quota, or raise a `PeerError`."""

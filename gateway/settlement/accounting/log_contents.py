@@ -28,9 +28,23 @@ from mesh.payments.views.wristbands.account import ReimbursementClaim
 from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS, TOP_UP_CLAIM_KINDS, decision_claim, top_up_claim
 from mesh.payments.views.wristbands.payouts import EntryPosition
 
-_LEDGER_KINDS: Final = frozenset(
-    {Kind.TAP, Kind.ABORT, Kind.BORNE, Kind.REVOCATION, Kind.FORK_PROOF, Kind.CHECK_REQUEST, Kind.SALE, *MANAGER_KINDS}
-) - {Kind.WRISTBAND_BLOCK}
+_UNPOSTED_KINDS: Final = frozenset({Kind.WRISTBAND_BLOCK, Kind.SOLD_OUT})
+"""Invalid ones are not quarantined, because earlier versions did not."""
+_LEDGER_KINDS: Final = (
+    frozenset(
+        {
+            Kind.TAP,
+            Kind.ABORT,
+            Kind.BORNE,
+            Kind.REVOCATION,
+            Kind.FORK_PROOF,
+            Kind.CHECK_REQUEST,
+            Kind.SALE,
+            *MANAGER_KINDS,
+        }
+    )
+    - _UNPOSTED_KINDS
+)
 """The entry kinds that affect postings or the service's responses."""
 
 
@@ -89,7 +103,7 @@ def classify_entries(log: LedgerLog, entries: Iterable[tuple[int, bytes, int, by
         elif kind in PAYOUT_KINDS:
             if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
                 contents.payouts.append((seq, entry_id, kind, body))
-        elif kind == Kind.WRISTBAND_BLOCK and log.lane is Lane.CONTROL:
+        elif kind in _UNPOSTED_KINDS and log.lane is Lane.CONTROL:
             contents.manager_entries.append((seq, entry_id, kind, body))
         elif kind == Kind.APPROVAL_RELEASE:
             with suppress(InvalidEntry):

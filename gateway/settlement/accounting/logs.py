@@ -28,6 +28,7 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.formats.acknowledgement_batch import AcknowledgedHead
 from mesh.payments.views.config.document import VenueConfigView
 from mesh.payments.views.lists.catalogue import CatalogueView
+from mesh.payments.views.lists.sold_out import SoldOutView
 from mesh.payments.views.lists.staff import StaffView
 from mesh.payments.views.lists.stock import StockView
 from mesh.payments.views.membership.devices import DevicesView
@@ -37,7 +38,7 @@ from mesh.payments.views.wristbands.uncorroborated import corroborated_history
 from mesh.replication.trust import TrustView
 
 MANAGER_KINDS: Final = frozenset(
-    {Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK, Kind.STOCK_COUNT, Kind.WRISTBAND_BLOCK}
+    {Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK, Kind.STOCK_COUNT, Kind.WRISTBAND_BLOCK, Kind.SOLD_OUT}
 )
 """The entry kinds that managers publish. They are rare, so the ledger rereads them at every start."""
 
@@ -108,6 +109,7 @@ class LedgerLogs:
         self.document = VenueConfigView(self.trust)
         """The venue configuration."""
         self.catalogue = CatalogueView(decode_catalogue, self.trust)
+        self.sold_out = SoldOutView(self.trust, self.document)
         self.stock = StockView(self.trust)
         self.blocks = BlocksView(self.trust)
         self.by_id: dict[bytes, LedgerLog] = {}
@@ -116,6 +118,7 @@ class LedgerLogs:
         """The sequence number of the latest change to any log."""
         for row in rows.held(LogRow):
             log = self._register(row.number, row.log_id, parse_genesis(row.genesis, root))
+            self.link(log)
             log.entries, log.changed = row.entries, row.changed
             if row.contested_from is not None:
                 self.trust.contest(row.log_id, row.contested_from)
@@ -187,6 +190,8 @@ class LedgerLogs:
                 self.stock.counts.fold(*entry)
             case Kind.WRISTBAND_BLOCK:
                 self.blocks.fold(*entry)
+            case Kind.SOLD_OUT:
+                self.sold_out.fold(*entry, time_ms=0)  # Only the delivery to registers is timed.
             case _:
                 pass
 
@@ -215,6 +220,10 @@ class LedgerLogs:
         if (forked_from := self._forked.get(log_id)) is not None:
             self.distrust(log, forked_from)
         return log
+
+    def link(self, log: LedgerLog) -> list[LedgerLog]:
+        """Follow chained revocations through a new log's genesis. Return the logs whose cutoff has changed."""
+        return [self.by_id[log_id] for log_id in self.trust.link(log.log_id, log.genesis)]
 
     def record_early_fork(self, log_id: bytes, from_seq: int) -> None:
         """Remember a proven fork until its log arrives."""

@@ -192,7 +192,8 @@ class LedgerStock:
         if config is None or catalogue is None:
             return False
         rows = catalogue.priced_at(config.bars.names_of(request.bar)).products
-        return any(row.number in config.sold_out for row in rows if row.name.casefold() == request.product.casefold())
+        sold_out = self._logs.sold_out.products()
+        return any(row.number in sold_out for row in rows if row.name.casefold() == request.product.casefold())
 
     def _product_number(self, name: str) -> int:
         catalogue = self._logs.catalogue.current()

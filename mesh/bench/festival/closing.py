@@ -13,11 +13,11 @@ import trio
 from gateway.office.replica import Loader
 from gateway.office.sync import BackgroundSync
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
-from mesh.bench.festival.office import RunningOffice
 from mesh.bench.festival.organiser import Organiser, open_organiser
 from mesh.bench.festival.payouts import SALES_PER_CLAIM, pay_claims
 from mesh.bench.festival.programs import TIMEOUT_S, InvalidMeasurement
 from mesh.bench.festival.run import Report, prepare_festival
+from mesh.bench.festival.running_office import RunningOffice
 from mesh.bench.machine import describe_machine
 from mesh.demo.event import LOOPBACK
 from mesh.shell.identity.keys import ROOT_FILE

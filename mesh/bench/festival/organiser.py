@@ -1,6 +1,5 @@
 """Runs and measures the office's commands on a copy of a festival that has ended, with its gateway and ledger."""
 
-import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import asdict, dataclass, field
@@ -11,10 +10,9 @@ import trio
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory
 from mesh.bench.festival.programs import InvalidMeasurement, Programs, Usage, open_programs, peer_option, run_command
 from mesh.bench.festival.run import Report
+from mesh.bench.festival.running_office import copy_synced_office
 from mesh.demo.event import LOOPBACK
-from mesh.office.registry_recovery import confirm_moved
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
-from mesh.shell.storage.store import REPLICA_FILE
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,10 +70,3 @@ async def open_organiser(stores: FestivalDirectory, scratch: Path, report: Repor
         gateway = await programs.gateway(settlement, "--listen", f"{LOOPBACK}:0")
         ledger = (await settlement.first("ready"))["address"]
         yield Organiser(programs, await peer_option(gateway), ledger, report)
-
-
-def copy_synced_office(stores: FestivalDirectory, copy: FestivalDirectory) -> None:
-    """Give a copy an office that has followed the festival."""
-    shutil.copytree(stores.office, copy.office, dirs_exist_ok=True)
-    confirm_moved(copy.office)
-    shutil.copy(stores.device(DeviceName.GATEWAY) / REPLICA_FILE, copy.office / MANAGER_DIRECTORY)

@@ -21,6 +21,8 @@ from mesh.bench.festival.metrics import measure_metrics
 from mesh.bench.festival.night import measure_dashboard, measure_night
 from mesh.bench.festival.phone import measure_phone
 from mesh.bench.festival.programs import InvalidMeasurement, run_command
+from mesh.bench.festival.running_office import copy_synced_office
+from mesh.bench.festival.season import SALES_PER_ACTION, measure_season
 from mesh.bench.festival.spare import measure_spare
 from mesh.bench.festival.table import CLONE_ROWS, Figures, Row
 from mesh.bench.machine import describe_machine
@@ -87,7 +89,7 @@ class FestivalBenchmark:
         results |= measure_clones(self._parent, self._size, CLONE_ROWS.intersection(rows), self._report)
         return {"sales": self._size.sales, "readers": self._size.readers, "rows": results}
 
-    def _measure_row(self, row: Row) -> Figures:
+    def _measure_row(self, row: Row) -> Figures:  # noqa: PLR0911  (one for each row)
         if row in _WITH_PROGRAMS:
             measure, devices = _WITH_PROGRAMS[row]
             with self._copy(*devices) as copy:
@@ -111,6 +113,10 @@ class FestivalBenchmark:
             case Row.GUEST_PAGE:
                 with self._copy_ledger() as copy:
                     return trio.run(measure_guest_page, copy, self._size)
+            case Row.SEASON:
+                with self._copy(DeviceName.BAR) as copy:
+                    copy_synced_office(self._stores(), copy)
+                    return trio.run(measure_season, copy, self._size.sales // SALES_PER_ACTION)
             case Row.SYNC:
                 return _measure_sync(self._size, self._report)
             case Row.TAP:

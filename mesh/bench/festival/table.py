@@ -25,6 +25,7 @@ class Row(StrEnum):
     DASHBOARD = "dashboard"
     METRICS = "metrics"
     GUEST_PAGE = "guest-page"
+    SEASON = "season"
     SYNC = "sync"
     TAP = "tap"
     CLONE_UPLINK = "clone-uplink"
@@ -127,6 +128,11 @@ LINES: Final = (
     Line(Row.GUEST_PAGE, "  CPU time per request, memory", "{cpu_ms_per_request:.1f} ms, {peak_mb} MB"),
     Line(Row.GUEST_PAGE, "  upload without it, p50 / p99", "{without_p50_ms:.0f} / {without_p99_ms:.0f} ms"),
     Line(Row.GUEST_PAGE, "  upload meanwhile", "{with_p50_ms:.0f} / {with_p99_ms:.0f} ms", "unchanged"),
+    Line(Row.SEASON, "season of blocks and Sold out switches", "{actions:,} actions, {commands:,} commands"),
+    Line(Row.SEASON, "  traffic per action, first / last", "{first_kb:.1f} / {last_kb:.1f} kB", "1 kB"),
+    Line(Row.SEASON, "  action with its pages", "{first_cpu_s:.2f} / {last_cpu_s:.2f} CPU s", "1.3 times"),
+    Line(Row.SEASON, "  cases block", "{first_command_cpu_s:.1f} / {last_command_cpu_s:.1f} CPU s", "1.3 times"),
+    Line(Row.SEASON, "  a reader's memory", "{first_reader_mb} / {last_reader_mb} MB"),
     Line(Row.SYNC, "bench sync: share of its limit", "{share_of_limit:.2f}", "0.55 or more"),
     Line(Row.SYNC, "  a bare node, without payment views", "{bare_share_of_limit:.2f}"),
     Line(Row.TAP, "overhead while catching up, p50 / p99.9", "{p50_ms:.1f} / {p99_9_ms:.1f} ms", "3.2 / 21 ms"),

@@ -8,10 +8,13 @@ from typing import Final, Protocol
 from mesh.core.chain import Genesis, KnownHead
 from mesh.core.entry import NO_PREV, Position, decode_entry
 from mesh.core.kinds import Kind, Lane
+from mesh.core.lineage import is_office, log_number
 from mesh.core.log_flags import is_acknowledgement_log, is_standings_log
 from mesh.errors import PeerError
 from mesh.payments.entries.end import decode_end
 from mesh.payments.entries.night import decode_close
+from mesh.payments.entries.rules import RULES_SEASONS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
 from mesh.replication.frontier import Segment
 from mesh.replication.node import Node
@@ -111,10 +114,15 @@ class DeviceHistory:
     logs: Mapping[bytes, LogHistory]
     settled: Mapping[bytes, int] = field(default_factory=dict)
     """The last seq that the ledger has acknowledged, for the stored logs and those that they refer to."""
+    may_chain: bool = False
+    """True if a revocation of the device may be a chained statement."""
+
+    def geneses(self) -> dict[bytes, Genesis]:
+        return {log_id: log.genesis for log_id, log in self.logs.items()}
 
     def oldest_first(self) -> list[LogHistory]:
         """Return the logs so that each follows those that its genesis lists, if the lists are genuine."""
-        return sorted(self.logs.values(), key=lambda log: (len(log.genesis.known_heads), log.genesis.time_ms))
+        return sorted(self.logs.values(), key=lambda log: (log_number(log.genesis), log.genesis.time_ms))
 
 
 class LogSource(Protocol):
@@ -142,4 +150,6 @@ async def read_history(source: LogSource, serial: int) -> DeviceHistory:
     for log_id in sorted(logs.keys() | {head.log_id for log in logs.values() for head in log.genesis.known_heads}):
         source.views.receipts.verify(log_id)
         settled[log_id] = source.views.receipts.safe_seq(log_id)
-    return DeviceHistory(logs, settled)
+    # Only an office's logs are chained, and devices with earlier rules would ignore the statement.
+    is_chained = any(is_office(log.genesis.certificate) for log in logs.values())
+    return DeviceHistory(logs, settled, is_chained and rules_of(source.views.money_rules()).includes(RULES_SEASONS))

@@ -15,6 +15,9 @@ from enum import Enum
 
 from mesh.core.chain import KnownHead
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
+from mesh.core.lineage import log_number
+from mesh.core.log_flags import stated_log_number
+from mesh.core.revocation import required_positions
 from mesh.errors import LocalError
 from mesh.limits import REVOCATION_CUT_LOGS_MAX
 from mesh.office.cutoff.history import DeviceHistory, LogHistory
@@ -150,6 +153,7 @@ def _plan_moments(history: DeviceHistory, named: Cutoff, current: Cutoff | None)
     linked = _latest([moment.linked for moment in moments] if moments else [current or {}]) | dict(named)
     cutoff = _latest([linked, *(moment.by_clock for moment in moments)]) | dict(named)
     if moments:
+        _require_unbroken_chain(history, cutoff, named)
         _retreat_to_stored(history, cutoff, named)
     money = [log for log in history.oldest_first() if log.is_money]
     by_clock = sum(max(0, _seq(cutoff, log.log_id) - max(0, _seq(linked, log.log_id))) for log in money)
@@ -157,6 +161,31 @@ def _plan_moments(history: DeviceHistory, named: Cutoff, current: Cutoff | None)
     until_ms = max((moment.time_ms for moment in moments), default=0)
     unordered = [head for log in money if log.log_id not in named for head in _dated_before(log, cutoff, until_ms)]
     return CutoffPlan(cutoff, left_out, _count_unstored(history, cutoff), 0, tuple(unordered), by_clock)
+
+
+def _require_unbroken_chain(history: DeviceHistory, cutoff: Cutoff, named: Cutoff) -> None:
+    """A chained genesis lists only the last logs, so one that is missing would silently exclude all before it."""
+    excluded: LogHistory | None = None
+    for log in history.oldest_first():
+        if log.log_id not in cutoff:
+            excluded = log if log.trunk() and not log.is_background else excluded
+        elif excluded is not None and stated_log_number(log.genesis) is not None:
+            for head in log.genesis.known_heads:
+                if head.log_id not in history.logs and head.log_id not in named:
+                    earlier = CutoffPosition(excluded.log_id.hex(), excluded.trunk()[-1].seq)
+                    missing = CutoffPosition(head.log_id.hex(), head.seq, head.id.hex())
+                    raise BadCutoffPosition(
+                        advise(
+                            "this office lacks a log of the device, so it cannot tell whether the earlier ones are "
+                            "genuine; nothing was signed. ",
+                            Publish().phrase("Sync with '{}'", "Sync"),
+                            " and try again. ",
+                            naming_entries(
+                                f"If that log is lost, add {as_options([earlier])} to keep the earlier ones, or "
+                                f"{as_options([missing])} to exclude them"
+                            ),
+                        )
+                    )
 
 
 def _retreat_to_stored(history: DeviceHistory, cutoff: dict[bytes, Position], named: Cutoff) -> None:
@@ -204,6 +233,8 @@ def _drop_excess(history: DeviceHistory, cutoff: dict[bytes, Position], named: C
     """Remove the least important logs until the cutoff fits into a statement. Return how many of them had entries."""
     if len(named) > REVOCATION_CUT_LOGS_MAX:
         raise BadCutoffPosition(f"a cutoff can cover at most {REVOCATION_CUT_LOGS_MAX} logs; nothing was signed")
+    if history.may_chain and len(required_positions(cutoff, history.geneses())) <= REVOCATION_CUT_LOGS_MAX:
+        return 0
 
     def priority(log_id: bytes) -> tuple[int, int, bytes]:
         log, seq = history.logs.get(log_id), cutoff[log_id].seq
@@ -214,7 +245,7 @@ def _drop_excess(history: DeviceHistory, cutoff: dict[bytes, Position], named: C
         if log.is_money:
             return 0, -seq, log_id
         # Oldest first, because changes to the venue configuration depend on earlier ones.
-        return (3 if log.is_background else 1), len(log.genesis.known_heads), log_id
+        return (3 if log.is_background else 1), log_number(log.genesis), log_id
 
     others = sorted(cutoff.keys() - named.keys(), key=priority)
     return sum(cutoff.pop(log_id).seq > 0 for log_id in others[REVOCATION_CUT_LOGS_MAX - len(named) :])

@@ -49,6 +49,7 @@ from mesh.payments.entries.rules import RULES
 from mesh.payments.entries.sale import SALE
 from mesh.payments.entries.settlement import ACK_BATCH, CHECK_ANSWER, CHECK_REQUEST, FISCAL_MARK, RECEIPT, SUCCESSION
 from mesh.payments.entries.sighting import SIGHTING
+from mesh.payments.entries.sold_out import SOLD_OUT
 from mesh.payments.entries.staff import STAFF, SUPERVISORS
 from mesh.payments.entries.standings import STANDINGS
 from mesh.payments.entries.stock import STOCK
@@ -74,6 +75,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     SIGHTING,
     DEVICE_RETURN,
     WRISTBAND_BLOCK,
+    SOLD_OUT,
     STANDINGS,
     CHIP_KEY,
     ALLOWANCE_NOTICE,

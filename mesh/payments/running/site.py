@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Lane, Role
+from mesh.core.lineage import is_successor
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.core.zone import plain_zone
 from mesh.payments.device.connection import Connection, classify_connection
@@ -217,7 +218,7 @@ class Site:
         party = key_id(log.genesis.certificate.log_key)
         newest = self._views.heartbeats.of(log.log_id)
         known = self._heard.get(party)
-        if newest is None or (known and any(head.log_id == log.log_id for head in known.log.genesis.known_heads)):
-            return  # A genesis lists the logs of the device's earlier processes.
+        if newest is None or (known and is_successor(known.log.genesis, log.log_id, log.genesis)):
+            return  # It is from an earlier process of the device.
         self._heard[party] = _Heard(newest, now_s + newest.newest.next_s + GRACE_MS / 1000)
         (self.carriers.add if newest.has_uplink else self.carriers.discard)(party)

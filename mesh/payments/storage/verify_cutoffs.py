@@ -50,10 +50,13 @@ class CutoffChecker:
 
     def add_entries(self, file: str, genesis: Genesis, entries: Sequence[tuple[Entry, bool]]) -> None:
         """Record entries of one log, each paired with True if it links to the previous entry."""
-        # An honest device sends heartbeats until its revocation reaches it, and they move no money.
-        if not entries or genesis.lane is Lane.TELEMETRY:
+        if not entries:
             return
         log_id = entries[0][0].log_id
+        self._trust.link(log_id, genesis)
+        # An honest device sends heartbeats until its revocation reaches it, and they move no money.
+        if genesis.lane is Lane.TELEMETRY:
+            return
         self._trust.open_log(log_id, genesis.certificate.serial)
         log = self._logs.setdefault(log_id, _VisitedLog(file, genesis.certificate.name, 0))
         log.last_seq = max(log.last_seq, *(entry.seq for entry, _ in entries))

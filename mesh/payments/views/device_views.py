@@ -34,6 +34,7 @@ from mesh.payments.views.giveaways.deposits import DepositsView
 from mesh.payments.views.giveaways.view import GiveawaysView
 from mesh.payments.views.lists.catalogue import CatalogueView
 from mesh.payments.views.lists.published import ManagerRecords
+from mesh.payments.views.lists.sold_out import SoldOutView
 from mesh.payments.views.lists.staff import StaffView
 from mesh.payments.views.lists.stock import StockView
 from mesh.payments.views.lists.takings import TakingsView
@@ -117,6 +118,7 @@ class DeviceViews:
         self.carried = PickupsView(tables)
         self.priority_entries = PriorityEntriesView(tables)
         self.catalogue = CatalogueView(decode_catalogue, self.trust)
+        self.sold_out = SoldOutView(self.trust, self.venue, tables)
         self.staff = StaffView(decode_staff, self.trust)
         self.stock = StockView(self.trust)
         self.assignments = ManagerRecords(decode_assignment, Assignment.encode, self.trust)
@@ -138,7 +140,7 @@ class DeviceViews:
         self.proofs = PublishedProofsView(root, tables)
         self.blocks = BlocksView(self.trust)
         self.urgent_updates = UrgentUpdatesView(root, self.cards, tables, self.tickets, self.blocks)
-        self.list_updates = ListUpdatesView(self.trust)
+        self.list_updates = ListUpdatesView(self.trust, self.sold_out)
         self.confirmations = ConfirmationsView(self.trust, tables)
         self.rules = RulesView()
         self.allowance_tills = set[int]()
@@ -339,6 +341,7 @@ _TABLE_FOLDS: Final[_Folds] = {
     Kind.COMPLETED_TOP_UP: _fold_completion,
     Kind.SIGHTING: lambda views, entry: views.cards.fold_sighting(*entry.with_roles),
     Kind.TICKET_LIST: lambda views, entry: views.tickets.fold_list(*entry.with_roles),
+    Kind.SOLD_OUT: lambda views, entry: views.sold_out.fold(*entry.with_roles, time_ms=entry.time_ms),
     Kind.DOUBLE_SPEND: lambda views, entry: views.proofs.fold(entry.body),
 }
 _CONTROL_FOLDS: Final = _REPLAYED_FOLDS | _TABLE_FOLDS

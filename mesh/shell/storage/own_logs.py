@@ -9,11 +9,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 
-from mesh.core.chain import EntryBatch, KnownHead
+from mesh.core.chain import EntryBatch, KnownHead, parse_genesis
 from mesh.core.kinds import Kind, Lane
+from mesh.core.lineage import is_office
 from mesh.device.chunks import split_to_limits
 from mesh.device.own_logs import EntryDraft, OpenLogs, RecoveredLogs
 from mesh.device.writing import write_batches
+from mesh.limits import CHAINED_HEADS_MAX
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.store import BatchStore
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
@@ -52,15 +54,22 @@ class OwnLogs:
         """The logs that further money entries must follow. Set it without the lock."""
         self.on_money_committed: Callable[[EntryBatch], None] = lambda batch: None
         """Runs in the writing thread."""
-        self._runtime = runtime
+        self._identity, self._runtime = identity, runtime
         self._lock = threading.Lock()
 
     @contextmanager
     def writer(self) -> Iterator[LogWriter]:
         """Lock own.db for the calling thread."""
         with timed_lock(self._lock, "store_us"):
+            if self.open.next_number is None and is_office(self._identity.certificate):
+                self._chain()
             self.open.recover(self.recovered)
             yield LogWriter(self)
+
+    def _chain(self) -> None:
+        """Only the last process's logs have heads that no genesis lists, and it had at most one for each slot."""
+        newest, root = self.open.earlier[-CHAINED_HEADS_MAX:], self._identity.root
+        self.open.chain_to({head: parse_genesis(self.store.read_at(head.log_id, 0)[0], root) for head in newest})
 
     def prepare(self, lane: Lane) -> None:
         self.open.prepare(lane, self._runtime.unix_ms(), self._runtime.random_bytes)
@@ -119,6 +128,12 @@ class LogWriter:
     def earlier_heads(self) -> list[KnownHead]:
         """Return the heads of the device's finished logs."""
         return list(self._logs.open.earlier)
+
+    def take_over(self, previous: OpenLogs | None) -> OpenLogs:
+        """Call `OpenLogs.take_over`, unless this is the process's first use of the device. Return the next argument."""
+        if previous is not None:
+            self._logs.open.take_over(previous)
+        return self._logs.open
 
     def finish(self, lane: Lane) -> None:
         """Make the lane's next entry open a new log."""

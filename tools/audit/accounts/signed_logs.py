@@ -26,7 +26,7 @@ POSITION = (16, SEQ, 32)
 PAYLOAD = (range(1, 2), slice(0, 16), SEQ, 32, range(2**53 + 1), range(2**16), slice(0, 32768))
 GENESIS_BODY = (slice(1, 4096), 16, range(3), [POSITION])
 TAP_BODY = (16, range(8), AMOUNT, slice(0, 128), slice(1, 128), 32)
-STATEMENT = (range(1, 2), slice(1, 20), range(1, 2**32), [POSITION], 64)
+STATEMENT = (range(1, 3), slice(1, 20), range(1, 2**32), [POSITION], 64)
 FORK = (slice(65, 33024),) * 3
 
 
@@ -128,8 +128,10 @@ def parse_entry(data: bytes) -> Entry:
 class Log:
     device: Device
     lane: int
+    heads: list[tuple[bytes, int, bytes]]
+    """The (log id, seq, entry id) of earlier logs' heads when this log was opened."""
     known: dict[bytes, int]
-    """The seq of each earlier log's head when this log was opened."""
+    """The seq of each of those, by log id."""
     entries: list[Entry] = field(default_factory=list)
     untrusted_from: float = inf
 
@@ -138,7 +140,7 @@ def parse_genesis(genesis: Entry, root_key: bytes) -> Log:
     certificate, _, lane, known = parse(genesis.body, GENESIS_BODY)
     device = parse_certificate(certificate, root_key)
     require(genesis.is_signed_by(device))
-    return Log(device, lane, {log: seq for log, seq, _ in known})
+    return Log(device, lane, known, {log: seq for log, seq, _ in known})
 
 
 def read_logs(root_key: bytes, data: Iterable[bytes]) -> dict[bytes, Log]:
@@ -191,13 +193,29 @@ def parse_fork_proof(proof: Entry, root_key: bytes) -> tuple[bytes, int]:
     return first.log, first.seq
 
 
-def parse_revocation(entry: Entry, root_key: bytes) -> tuple[int, int, dict[bytes, tuple[int, bytes]]]:
+def parse_revocation(
+    entry: Entry, root_key: bytes, logs: dict[bytes, Log]
+) -> tuple[int, int, dict[bytes, tuple[int, bytes]]]:
     """Verify a revocation. Return (device serial, statement number, last valid (seq, entry id) by log id)."""
     *fields, signature = parse(entry.body, STATEMENT)
-    _, serial, number, cutoff = fields
+    version, serial, number, cutoff = fields
     require(is_signed(root_key, b"tapmesh/revocation/1" + cbor2.dumps(fields), signature))
     require(serial[0] != 0 and [log for log, _, _ in cutoff] == sorted({log for log, _, _ in cutoff}))
-    return int.from_bytes(serial, "big"), number, {log: (seq, identifier) for log, seq, identifier in cutoff}
+    device, listed = int.from_bytes(serial, "big"), {log: (seq, identifier) for log, seq, identifier in cutoff}
+    own = {log_id: log for log_id, log in logs.items() if log.device.serial == device}
+    return device, number, listed if version == 1 else follow_chain(listed, own)
+
+
+def follow_chain(listed: dict[bytes, tuple[int, bytes]], logs: dict[bytes, Log]) -> dict[bytes, tuple[int, bytes]]:
+    """Return the cutoff of a chained statement: an unlisted log ends at the greatest head that a kept log names."""
+    kept = {log_id: last for log_id, last in listed.items() if last != (0, bytes(32))}
+    pending = list(kept)
+    for successor in pending:
+        for log_id, seq, identifier in logs[successor].heads if successor in logs else ():
+            if log_id not in listed:
+                pending += [] if log_id in kept else [log_id]
+                kept[log_id] = max((seq, identifier), kept.get(log_id, (seq, identifier)))
+    return kept
 
 
 def find_trusted(logs: dict[bytes, Log], root_key: bytes) -> tuple[set[bytes], set[int]]:
@@ -210,7 +228,7 @@ def find_trusted(logs: dict[bytes, Log], root_key: bytes) -> tuple[set[bytes], s
         if log_id in logs:
             logs[log_id].untrusted_from = min(seq, logs[log_id].untrusted_from)
     revoked = defaultdict(list)
-    statements = [(entry, root_key) for entry, _ in select_entries(logs, CONTROL, REVOCATION)]
+    statements = [(entry, root_key, logs) for entry, _ in select_entries(logs, CONTROL, REVOCATION)]
     for _, (serial, number, cutoff) in parse_valid(parse_revocation, statements):
         revoked[serial].append((number, cutoff))
     trusted = set[bytes]()

@@ -71,11 +71,6 @@ class VenueConfig(OptionalFields, _BaseConfig):
         return dict(self.device_zones).get(name, self.zones[0] if len(self.zones) == 1 else None)
 
     @property
-    def sold_out(self) -> frozenset[int]:
-        """The numbers of the products that cannot be ordered."""
-        return frozenset(number for number, is_sold_out in self.sold_out_switches if is_sold_out)
-
-    @property
     def has_access_codes(self) -> bool:
         """False for older events, whose wristband MAC key is absent or known to every device, even to couriers."""
         return self.card_key_id is not None

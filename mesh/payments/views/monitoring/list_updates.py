@@ -7,6 +7,7 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Role
+from mesh.payments.views.lists.sold_out import SoldOutView
 from mesh.payments.views.monitoring.urgent_updates import UpdateType, UrgentUpdate, update_key
 from mesh.replication.trust import TrustView
 
@@ -20,10 +21,13 @@ _TYPES: Final[dict[int, UpdateType]] = {
 
 
 class ListUpdatesView:
-    """One update for each list. It covers all the list's entries, because together they decide what is in effect."""
+    """One update for each list. It covers all the list's entries, because together they decide what is in effect.
 
-    def __init__(self, trust: TrustView) -> None:
-        self._trust = trust
+    The settings include the Sold out switches that are in force.
+    """
+
+    def __init__(self, trust: TrustView, sold_out: SoldOutView) -> None:
+        self._trust, self._sold_out = trust, sold_out
         self._entries: defaultdict[UpdateType, dict[tuple[bytes, int, bytes], int]] = defaultdict(dict)
         """The timestamp of each entry, by its log id, seq and id."""
         self._enrolled_ms: dict[bytes, int] = {}
@@ -43,15 +47,20 @@ class ListUpdatesView:
 
     def current(self) -> Iterator[UrgentUpdate]:
         # Revoking a manager can bring back an earlier version, for which the earlier confirmations must not count.
-        revocations = sorted(one.body for serial in self._managers for one in self._trust.revocations.holding(serial))
+        managers = self._managers | self._sold_out.authors()
+        revocations = sorted(one.body for serial in managers for one in self._trust.revocations.holding(serial))
         for type_ in dict.fromkeys(_TYPES.values()):
-            if entries := sorted(one for one in self._entries.get(type_, ()) if not self._trust.is_cut_off(*one)):
+            if entries := sorted(one for one in self._entries_of(type_) if not self._trust.is_cut_off(*one)):
                 key = update_key(type_, b"".join([*(entry_id for _, _, entry_id in entries), *revocations]))
                 yield UrgentUpdate(int.from_bytes(key), type_, tuple(entry[:2] for entry in entries))
 
     def has_changed_since_enrolment(self, type_: UpdateType, device: DeviceCertificate) -> bool:
         """Return False if the device should have got the current list in its bootstrap bundle."""
-        return max(self._entries[type_].values()) >= self.enrolled_ms(device)
+        return max(self._entries_of(type_).values()) >= self.enrolled_ms(device)
+
+    def _entries_of(self, type_: UpdateType) -> dict[tuple[bytes, int, bytes], int]:
+        switches = self._sold_out.in_force() if type_ is UpdateType.SETTINGS else ()
+        return self._entries[type_] | {(one.log_id, one.seq, one.entry_id): one.time_ms for one in switches}
 
     def enrolled_ms(self, device: DeviceCertificate) -> int:
         """Return when a manager first published the device's certificate, by that manager's clock, or 0."""

@@ -9,6 +9,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.lineage import log_number
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.backend import TAG_BYTES, BackendProgress, Condition, Content, report_interval_s
 from mesh.payments.entries.bank_payout import PAYOUT_KINDS
@@ -94,7 +95,7 @@ def find_deliverers(holdings: Holdings, presence: PresenceSection) -> dict[bytes
     def is_running(report: ProgressReport) -> bool:
         process = processes.get(report.serial)
         if process is not None and process.log_id != report.log_id:
-            is_later = len(process.genesis.known_heads) >= len(holdings.geneses[report.log_id].known_heads)
+            is_later = log_number(process.genesis) >= log_number(holdings.geneses[report.log_id])
             if is_later:
                 return False  # It was restarted without this backend.
         evidence = presence.devices[report.serial]

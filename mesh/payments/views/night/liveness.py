@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
+from mesh.core.lineage import is_successor, log_number
 from mesh.limits import UPSTREAM_WAIT_S
 from mesh.payments.entries.clocks import LEDGER
 from mesh.payments.entries.heartbeat import ContactType
@@ -198,8 +199,8 @@ def bars_out_of_touch(
 def newest_by_device(logs: Iterable[LogHeartbeats]) -> dict[int, LogHeartbeats]:
     """A genesis lists the device's earlier logs, so time decides only between clones or after the loss of a disk."""
     newest: dict[int, LogHeartbeats] = {}
-    for log in sorted(logs, key=lambda log: (len(log.genesis.known_heads), log.log_id)):
+    for log in sorted(logs, key=lambda log: (log_number(log.genesis), log.log_id)):
         other = newest.setdefault(log.device.serial, log)
-        if any(head.log_id == other.log_id for head in log.genesis.known_heads) or log.time_ms > other.time_ms:
+        if is_successor(log.genesis, other.log_id, other.genesis) or log.time_ms > other.time_ms:
             newest[log.device.serial] = log
     return newest

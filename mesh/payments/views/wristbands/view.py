@@ -130,6 +130,7 @@ class WristbandsView:
         if log_id not in self._logs.numbers:
             self._logs.add(log_id, genesis)
             self.trust.open_log(log_id, genesis.certificate.serial)
+            self.trust.link(log_id, genesis)
 
     def fold(self, run: EntryBatch) -> list[bytes]:
         """Add a batch of an opened money log. Return the ids of the wristbands that have a new conflict."""

@@ -224,10 +224,11 @@ async def test_one_revocation_names_every_money_log_of_a_flooding_device(tmp_pat
 
 
 async def test_office_reserves_the_end_of_its_quota_for_revocations(tmp_path, monkeypatch):
-    monkeypatch.setattr(limits, "QUOTA_CONTROL_BYTES_MAX", 30_000)
+    monkeypatch.setattr(limits, "QUOTA_CONTROL_BYTES_MAX", 0)
+    monkeypatch.setattr(limits, "QUOTA_OFFICE_LOGS_MAX", 1)  # That leaves the 30,000 bytes of one genesis.
     write_office(VENUE, tmp_path, FAULTY)
     async with open_device(tmp_path / "manager") as device:
-        await device.append(Lane.CONTROL, FILLER, bytes(28_500))
+        await device.append(Lane.CONTROL, FILLER, bytes(28_000))
         with pytest.raises(QuotaExhausted, match=Effect.NOTHING_CHANGED.lower()):
             await device.append(Lane.CONTROL, Kind.STOCK, b"")
     assert (await revoke(tmp_path, "faulty", None)).is_new

@@ -52,8 +52,8 @@ def start(authority, tmp_path):
 
 @pytest.fixture
 def short_statements(monkeypatch):
-    for module in ("authority", "cutoff"):
-        monkeypatch.setattr(f"mesh.node.{module}.REVOCATION_CUT_LOGS_MAX", 6)
+    for module in ("node.authority", "node.cutoff", "core.revocation"):
+        monkeypatch.setattr(f"mesh.{module}.REVOCATION_CUT_LOGS_MAX", 6)
 
 
 async def entries(node, cursor=None):
@@ -280,7 +280,7 @@ async def test_forwarder_does_not_retract_kept_runs_while_the_chain_arrives(auth
 
 def test_chained_cutoff_is_exact_for_any_history_and_arrival_order(authority, tmp_path, monkeypatch):
     """Geneses list lost logs, earlier heads and other branches, as they do after restores and thefts."""
-    monkeypatch.setattr("mesh.node.cutoff.REVOCATION_CUT_LOGS_MAX", 20)
+    monkeypatch.setattr("mesh.core.revocation.REVOCATION_CUT_LOGS_MAX", 20)
     author = load_identity(tmp_path / "a").certificate
     positions = [(2, b"head")] * 20 + [(1, b"earlier"), (2, b"other branch"), (3, b"later")]
     for rng in map(random.Random, range(30)):

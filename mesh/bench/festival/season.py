@@ -1,0 +1,141 @@
+"""Measures the office's actions at the start of a season, and again after all of its blocks and Sold out switches.
+
+The season is written by the manager's own code for logs, but without loading the device each time. Every fifth action
+is a command, after which the running office has to open a new log too.
+"""
+
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+from itertools import batched, cycle, islice
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from mesh.bench.festival.clones.link import Link, Speed
+from mesh.bench.festival.layout import DeviceName, FestivalDirectory
+from mesh.bench.festival.programs import InvalidMeasurement, Program, open_programs, run_command
+from mesh.bench.festival.running_office import RunningOffice
+from mesh.bench.festival.table import Figures
+from mesh.bench.festival.venue import PRODUCTS
+from mesh.core.chain import KnownHead
+from mesh.core.kinds import Kind, Lane
+from mesh.demo.event import LOOPBACK
+from mesh.demo.processes import event
+from mesh.office.manager import open_manager
+from mesh.payments.entries.sold_out import SoldOutSwitch
+from mesh.payments.entries.wristband_block import WristbandBlock
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.storage.own_logs import OwnLogs
+from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
+from mesh.shell.system.runtime import unix_ms
+
+SALES_PER_ACTION: Final = 40
+"""The reference festival gets a season of 10,000 actions."""
+ACTIONS_PER_COMMAND: Final = 5
+_PAIRS: Final = 3
+"""Each measurement has this many blocks and as many switches."""
+_LAN: Final = Speed(kbit_per_s=100_000, round_trip_s=0)
+_SWITCHED: Final = PRODUCTS[0].number
+"""The measurements switch this product, and the season switches the others."""
+
+
+async def measure_season(directory: FestivalDirectory, actions: int) -> Figures:
+    """Needs a copy with the bar, and an office that has followed the festival."""
+    async with open_manager(directory.office) as manager:
+        wristbands = sorted(manager.cards.known_cards() - {*manager.cards.case_candidates()})
+        await manager.checkpoints.wait_until_saved()
+    first, last, others = wristbands[: _PAIRS + 1], wristbands[-_PAIRS - 1 :], wristbands[_PAIRS + 1 : -_PAIRS - 1]
+    start = await _measure_actions(directory, first)
+    write_season(directory.office / MANAGER_DIRECTORY, others, actions)
+    end = await _measure_actions(directory, last)
+    if end["reader_entries"] - start["reader_entries"] < actions:
+        raise InvalidMeasurement("the bar has not received the whole season")
+    figures = {f"first_{key}": value for key, value in start.items()} | {f"last_{key}": end[key] for key in end}
+    return figures | {"actions": actions, "commands": actions // ACTIONS_PER_COMMAND}
+
+
+def write_season(manager: Path, wristbands: Sequence[bytes], actions: int) -> None:
+    """Append that many actions to the logs of a manager that is not open."""
+    with closing(BatchStore(manager / OWN_FILE, Durability.PROCESS)) as store:
+        heads = [KnownHead(log.log_id, log.branches[0].head.seq, log.branches[0].head.id) for log in store.logs()]
+        for command, *in_office in batched(islice(_actions(wristbands), actions), ACTIONS_PER_COMMAND):
+            for entries in filter(None, ([command], in_office)):
+                with OwnLogs(load_identity(manager), store, heads).writer() as writer:
+                    *_, last = (writer.append(Lane.CONTROL, kind, body) for kind, body in entries)
+                heads.append(KnownHead(last.log_id, last.seq, last.id))
+
+
+def _actions(wristbands: Sequence[bytes]) -> Iterator[tuple[Kind, bytes]]:
+    """Yield blocks and switches in turn. A quarter of the blocked wristbands are found again."""
+    products = [product.number for product in PRODUCTS if product.number != _SWITCHED]
+    lost = cycle(wristbands)
+    block = WristbandBlock(next(lost), unix_ms())
+    for step, product in enumerate(cycle(products)):
+        number = step // len(products) + 1
+        is_found = step % 5 == 1
+        yield Kind.WRISTBAND_BLOCK, WristbandBlock(block.wristband, block.blocked_ms, is_found).encode()
+        yield Kind.SOLD_OUT, SoldOutSwitch(product, number, is_sold_out=number % 2 == 1).encode()
+        if step % 5:
+            block = WristbandBlock(next(lost), block.blocked_ms + 1)
+
+
+async def _measure_actions(directory: FestivalDirectory, wristbands: Sequence[bytes]) -> Figures:
+    """Block all but one of the wristbands in a running office, and then that one by command."""
+    *in_browser, by_command = (wristband.hex() for wristband in wristbands)
+    async with open_programs(directory) as programs, trio.open_nursery() as nursery:
+        reader = await programs.reader(DeviceName.BAR)
+        link = Link(await reader.port("ready"), _LAN)
+        peer = f"--peer={LOOPBACK}:{await link.listen(nursery)}"
+        link.bring_up()
+        desk = _HelpDesk(await RunningOffice.start(programs, peer), reader)
+        await desk.switch(is_sold_out=True)  # This waits until the bar has the season, and opens the office's log.
+        await desk.switch(is_sold_out=False)
+        before, sent_bytes = desk.office.program.usage(), link.ip_bytes
+        for count, number in enumerate(in_browser):
+            await desk.block(number)
+            await desk.switch(is_sold_out=count % 2 == 0)
+        cpu_s, sent_bytes = desk.office.program.usage().cpu_s - before.cpu_s, link.ip_bytes - sent_bytes
+        await desk.switch(is_sold_out=False)
+        await desk.office.stop()
+        options = (f"--venue={directory.office}", "--no-mdns", f"--interface={LOOPBACK}", peer)
+        usage, result = await trio.to_thread.run_sync(run_command, "cases", "block", by_command, *options)
+        if result.returncode:
+            raise InvalidMeasurement(f"'cases block' failed: {result.stderr}")
+        status = await reader.until(event("status"), "its status", since=await reader.child.send_line("status"))
+        reader_mb = reader.usage().peak_mb
+        nursery.cancel_scope.cancel()
+    return {
+        "cpu_s": round(cpu_s / (2 * _PAIRS), 3),
+        "kb": round(sent_bytes / (2 * _PAIRS) / 1000, 2),
+        "command_cpu_s": usage.cpu_s,
+        "reader_mb": reader_mb,
+        "reader_entries": status["entries"],
+    }
+
+
+@dataclass(frozen=True, slots=True)
+class _HelpDesk:
+    """Each action includes the page before it and the page after it, and ends when both programs are idle again."""
+
+    office: RunningOffice
+    reader: Program
+
+    async def block(self, number: str) -> None:
+        page = f"/wristbands?number={number}"
+        if "is blocked" not in await self.office.submit("/wristbands/block", page, f"number={number}"):
+            raise InvalidMeasurement(f"the office did not block {number}")
+        await self._until_idle()
+
+    async def switch(self, *, is_sold_out: bool) -> None:
+        field = "sell_out" if is_sold_out else "bring_back"
+        page = await self.office.submit("/lists/sold-out", "/lists", f"{field}={_SWITCHED}")
+        if "once it has synced" not in page:
+            raise InvalidMeasurement("the office did not switch a product")
+        await self._until_idle()
+
+    async def _until_idle(self) -> None:
+        await self.reader.until_idle()
+        await self.office.program.until_idle()
