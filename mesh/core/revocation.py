@@ -8,8 +8,8 @@
 * The list is the *cutoff* (`cut`): the last trusted entry of each log, sorted by log id. Only those entries and their
   ancestors are valid. Unlisted logs of the device are untrusted.
 * The venue root signs ``"tapmesh/revocation/1" || CBOR [1, serial, number, cut]``, so any device may relay it.
-* A *chained* statement, version 2, also keeps the heads that the genesis of each kept log lists, and so on. A position
-  in the statement overrides those, and `EXCLUDED` ends the chain. It fits any number of chained logs.
+* A *chained* statement also keeps the heads that the genesis of each kept log lists, and so on. A position in the
+  statement overrides those, and `EXCLUDED` ends the chain. It fits any number of chained logs.
 
 Statements merge independently of their order (docs/spec/revocation.md):
 
@@ -35,6 +35,8 @@ from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, REVOCATION_CUT_LOGS
 
 STATEMENT_VERSION: Final = 1
 CHAINED_STATEMENT_VERSION: Final = 2
+CHAINED_VENUE_STATEMENT_VERSION: Final = 3
+"""The same in a venue, whose specification says that version 2 is rejected."""
 EXCLUDED: Final = Position(0, NO_PREV)
 STATEMENT_DOMAIN: Final = b"tapmesh/revocation/1"
 
@@ -58,11 +60,20 @@ class RevocationStatement:
     is_chained: bool = False
 
 
+def chained_version(root: VenueRoot) -> int:
+    return CHAINED_STATEMENT_VERSION if root.is_chained else CHAINED_VENUE_STATEMENT_VERSION
+
+
 def sign_revocation(
-    sign: Callable[[bytes], bytes], *, serial: int, number: int, cut: Mapping[bytes, Position], is_chained: bool = False
+    sign: Callable[[bytes], bytes],
+    *,
+    serial: int,
+    number: int,
+    cut: Mapping[bytes, Position],
+    version: int = STATEMENT_VERSION,
 ) -> bytes:
     """Return the signed encoding. `sign` must use the venue's root key. Field limits are not checked."""
-    fields = _fields(CHAINED_STATEMENT_VERSION if is_chained else STATEMENT_VERSION, serial, number, cut)
+    fields = _fields(version, serial, number, cut)
     return encode([*fields, sign(STATEMENT_DOMAIN + encode(fields))])
 
 
@@ -73,7 +84,7 @@ def parse_revocation(body: bytes, root: VenueRoot) -> RevocationStatement:
             pass
         case _:
             raise BadStatement("a revocation is [1, serial, number, cut, signature]")
-    is_chained = version == CHAINED_STATEMENT_VERSION
+    is_chained = version == chained_version(root)
     if version != STATEMENT_VERSION and not is_chained:
         raise BadStatement(f"a revocation of version {version} is not known here: update this program")
     cut = _parse_cutoff(positions)

@@ -12,7 +12,7 @@ from mesh.core.certificate import DeviceCertificate, SignedQuota
 from mesh.core.device_name import check_device_name, same_device_name
 from mesh.core.entry import Position
 from mesh.core.kinds import RETIREMENT_KIND, Lane
-from mesh.core.revocation import parse_revocation, sign_revocation
+from mesh.core.revocation import CHAINED_STATEMENT_VERSION, STATEMENT_VERSION, parse_revocation, sign_revocation
 from mesh.device.own_logs import EntryDraft
 from mesh.errors import LocalError, TapmeshError
 from mesh.limits import REVOCATION_CUT_LOGS_MAX, SIGNED_QUOTA_BYTES_MAX, SIGNED_QUOTA_BYTES_MIN, SIGNED_QUOTA_LOGS_MAX
@@ -328,7 +328,11 @@ class Authority:
         now_s = host.surroundings.unix_ms() // 1000
         number = max(host.node.revocations.number(member.serial), now_s, self._registered_number(member)) + 1
         body = sign_revocation(
-            registry.key.sign, serial=member.serial, number=number, cut=cutoff, is_chained=is_chained
+            registry.key.sign,
+            serial=member.serial,
+            number=number,
+            cut=cutoff,
+            version=CHAINED_STATEMENT_VERSION if is_chained else STATEMENT_VERSION,
         )
         statement = parse_revocation(body, registry.root)
         registry.store_revocation(statement)

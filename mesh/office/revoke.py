@@ -21,7 +21,14 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane
-from mesh.core.revocation import Revocations, RevocationStatement, chain_cutoff, parse_revocation, sign_revocation
+from mesh.core.revocation import (
+    Revocations,
+    RevocationStatement,
+    chain_cutoff,
+    chained_version,
+    parse_revocation,
+    sign_revocation,
+)
 from mesh.errors import LocalError
 from mesh.limits import REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
 from mesh.office.cutoff.effect import CutoffEffect, preview_cutoff
@@ -310,10 +317,13 @@ def _sign(authority: Authority, last: int, preview: RevocationPreview) -> Revoca
             "this device's revocation has been changed too many times; its current revocation stays in effect"
         )
     record, cutoff = preview.record, preview.plan.cutoff
-    chained = chain_cutoff(cutoff, record.history.geneses()) if len(cutoff) > REVOCATION_CUT_LOGS_MAX else None
-    body = sign_revocation(
-        authority.key.sign, serial=record.device.serial, number=number, cut=chained or cutoff, is_chained=bool(chained)
-    )
+    sign = partial(sign_revocation, authority.key.sign, serial=record.device.serial, number=number)
+    if len(cutoff) <= REVOCATION_CUT_LOGS_MAX:
+        body = sign(cut=cutoff)
+    else:
+        positions = chain_cutoff(cutoff, record.history.geneses())
+        assert positions is not None, "the plan leaves out what does not fit"
+        body = sign(cut=positions, version=chained_version(authority.root))
     statement = parse_revocation(body, authority.root)
     authority.store_revocation(statement)
     return statement

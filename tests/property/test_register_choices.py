@@ -34,6 +34,8 @@ from tests.support.determinism import run_deterministically
 REGISTERS = ("Register 1", "Register 2", "Register 3")
 BARS = ("Main", "Garden")
 PRODUCTS = {"soup": 4, "sticker": 6}
+SWITCHED_AS_SETTING = next(iter(PRODUCTS))
+"""As under earlier rules. The other products have SOLD_OUT entries."""
 CARDS = {"card": ({PaymentMethod.CARD}, True), "own terminal": ({PaymentMethod.CARD}, False), "none": (set(), False)}
 LANGUAGES = {"en": "English", "de": "German", "fr": "French"}
 TITLES = {"X report": "en", "X-Bericht": "de", "Ticket X": "fr"}
@@ -106,7 +108,12 @@ class Night:
     async def switch(self):
         name = self.rng.choice(list(PRODUCTS))
         self.sold_out ^= {name}
-        await self.edit(sold_out_switches=((PRODUCTS[name], name in self.sold_out),))
+        if name == SWITCHED_AS_SETTING:
+            await self.edit(sold_out_switches=((PRODUCTS[name], name in self.sold_out),))
+        else:
+            office = self.venue.office.device
+            switch = office.views.sold_out.draft(PRODUCTS[name], is_sold_out=name in self.sold_out)
+            await office.append(Lane.CONTROL, Kind.SOLD_OUT, switch.encode())
 
     async def choose_cards(self):
         bar = self.rng.choice(BARS)

@@ -26,7 +26,7 @@ POSITION = (16, SEQ, 32)
 PAYLOAD = (range(1, 2), slice(0, 16), SEQ, 32, range(2**53 + 1), range(2**16), slice(0, 32768))
 GENESIS_BODY = (slice(1, 4096), 16, range(3), [POSITION])
 TAP_BODY = (16, range(8), AMOUNT, slice(0, 128), slice(1, 128), 32)
-STATEMENT = (range(1, 3), slice(1, 20), range(1, 2**32), [POSITION], 64)
+STATEMENT = (range(1, 4, 2), slice(1, 20), range(1, 2**32), [POSITION], 64)
 FORK = (slice(65, 33024),) * 3
 
 

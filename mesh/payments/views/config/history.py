@@ -6,7 +6,8 @@ expose the losing values. They are found by comparing the document before and af
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
-from functools import cache
+from functools import cache, reduce
+from operator import or_
 from typing import Any, Final
 
 from mesh.core.zone import plain_zone
@@ -26,6 +27,9 @@ from mesh.payments.views.config.automerge_document import (
 
 ZONE_PREFIX: Final = "zone "
 """Each zone is a field of its own. Its value is the zone's name, or None if there is no such zone."""
+
+type Version = int
+"""A set of changes, as a bit for the index of each."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,18 +65,17 @@ def differences(before: Mapping[str, object], after: Mapping[str, object]) -> li
 def lost_edits(changes: Sequence[bytes]) -> list[ReplacedValue]:
     """Return the edits that lost to a concurrent edit, until a manager sets the field again to either value."""
     ancestors = _ancestors(changes)
-    fork = next((index for index, known in enumerate(ancestors) if len(known) < index), None)
-    current = field_values(changes)
-    if fork is None or not current:
+    latest = _latest_writes(changes, ancestors)
+    if not latest or not (current := field_values(changes)):
         return []
     lost = []
-    for field, writes in sorted(_latest_writes(changes, ancestors, fork).items()):
+    for field, writes in sorted(latest.items()):
         losers = dict.fromkeys(value for value in writes.values() if value != current.get(field))
         if not losers:
             continue
         if field.startswith(ZONE_PREFIX):
             # A lost removal leaves nothing in the document to overwrite, so any edit after the merge accepts it.
-            is_unresolved = not any(writes.keys() <= known for known in ancestors)
+            is_unresolved = not any(all(_contains(known, index) for index in writes) for known in ancestors)
         else:
             is_unresolved = _has_conflict(changes, field, current[field])
         if is_unresolved:
@@ -80,35 +83,46 @@ def lost_edits(changes: Sequence[bytes]) -> list[ReplacedValue]:
     return lost
 
 
-def _ancestors(changes: Sequence[bytes]) -> list[frozenset[int]]:
-    """Return, for each change, the indices of the changes that its author knew."""
-    indices: dict[bytes, int] = {}
-    ancestors: list[frozenset[int]] = []
+def _ancestors(changes: Sequence[bytes]) -> list[Version]:
+    """Return, for each change, the changes that its author knew."""
+    versions: dict[bytes, Version] = {}
+    ancestors: list[Version] = []
     for index, change in enumerate(map(parse_change, changes)):
-        indices[change.hash] = index
-        parents = [indices[parent] for parent in change.dependencies]
-        ancestors.append(frozenset(parents).union(*(ancestors[parent] for parent in parents)))
+        ancestors.append(reduce(or_, (versions[parent] for parent in change.dependencies), 0))
+        versions[change.hash] = ancestors[index] | 1 << index
     return ancestors
 
 
-def _latest_writes(
-    changes: Sequence[bytes], ancestors: Sequence[frozenset[int]], fork: int
-) -> dict[str, dict[int, object]]:
-    """Return each field's writes that no descendant overwrote, by change index. History is linear before `fork`."""
+def _concurrent_changes(ancestors: Sequence[Version]) -> list[int]:
+    """Return the indices of the changes that neither follow nor precede some other change."""
+    concurrent = 0
+    for index, known in enumerate(ancestors):
+        if unknown := (1 << index) - 1 & ~known:
+            concurrent |= unknown | 1 << index
+    return [index for index in range(len(ancestors)) if _contains(concurrent, index)]
+
+
+def _contains(version: Version, index: int) -> bool:
+    return bool(version >> index & 1)
+
+
+def _latest_writes(changes: Sequence[bytes], ancestors: Sequence[Version]) -> dict[str, dict[int, object]]:
+    """Return each field's writes by concurrent changes, by change index, unless another of those overwrote them.
+
+    Each of them takes a load of the document. Other changes cannot lose, and the caller notices those that resolve.
+    """
 
     @cache
-    def values_at(version: frozenset[int]) -> dict[str, Any]:
-        return field_values([changes[index] for index in sorted(version)])
+    def values_at(version: Version) -> dict[str, Any]:
+        return field_values([change for index, change in enumerate(changes) if _contains(version, index)])
 
-    common = frozenset.intersection(*ancestors[fork:])
     latest: dict[str, dict[int, object]] = {}
-    for index, known in enumerate(ancestors):
-        if index not in common:
-            for write in differences(values_at(known), values_at(known | {index})):
-                concurrent = {
-                    other: value for other, value in latest.get(write.field, {}).items() if other not in known
-                }
-                latest[write.field] = concurrent | {index: write.current}
+    for index in _concurrent_changes(ancestors):
+        known = ancestors[index]
+        for write in differences(values_at(known), values_at(known | 1 << index)):
+            earlier = latest.get(write.field, {})
+            concurrent = {other: value for other, value in earlier.items() if not _contains(known, other)}
+            latest[write.field] = concurrent | {index: write.current}
     return latest
 
 

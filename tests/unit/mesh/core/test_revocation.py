@@ -386,8 +386,8 @@ def test_cutoff_logs_must_be_sorted_and_distinct():
             read(1, b"\x05", 1, positions)
 
 
-def test_version_is_the_number_one_or_two():
-    for version in (0, 3):
+def test_version_is_the_number_one():
+    for version in (0, 2):
         with pytest.raises(BadStatement, match=f"version {version}"):
             read(version, b"\x05", 1, [])
     with pytest.raises(BadStatement, match="a revocation is"):

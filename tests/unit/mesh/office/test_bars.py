@@ -18,6 +18,7 @@ from mesh.office.spreadsheets.prices import read_prices
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import ALL_NIGHTS
 from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sold_out import SoldOutSwitch
 from mesh.payments.entries.trader import Assignment, Commission
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
@@ -115,7 +116,8 @@ def test_registers_share_their_bars_stock(evening):
     assert [one.state for one in orders] == [ShopOrderState.REFUSED, ShopOrderState.TAKEN]
 
 
-def test_the_shop_cannot_order_a_row_that_is_sold_out(tmp_path):
+@pytest.mark.parametrize("is_setting", [False, True])
+def test_the_shop_cannot_order_a_row_that_is_sold_out(tmp_path, is_setting):
     venue = Venue()
     office = Office(venue)
     office.log.append(Kind.CATALOGUE, replace(prices(COLA), replaces=(office.prices.digest,)).encode())
@@ -125,8 +127,11 @@ def test_the_shop_cannot_order_a_row_that_is_sold_out(tmp_path):
     with closing(SqliteLedger(tmp_path / "ledger.db", venue.root)) as ledger:
         ledger.accept(offered([office.log]))
         earlier = ledger.order(request := ShopOrderRequest("earlier", "Beach", "Cola", 1))
-        edit = ConfigEdit(sold_out_switches=((2, True),))
-        office.log.append(Kind.VENUE_CHANGE, make_change([first], office.log.log_id, edit))
+        if is_setting:
+            edit = ConfigEdit(sold_out_switches=((2, True),))
+            office.log.append(Kind.VENUE_CHANGE, make_change([first], office.log.log_id, edit))
+        else:
+            office.log.append(Kind.SOLD_OUT, SoldOutSwitch(2, 1, is_sold_out=True).encode())
         ledger.accept(offered([office.log]))
         states = [ledger.order(ShopOrderRequest(bar, bar, "Cola", 1)).state for bar in ("Main", "Beach")]
         assert states == [ShopOrderState.TAKEN, ShopOrderState.REFUSED]

@@ -1,6 +1,7 @@
 """Edits that lose an Automerge conflict are found, for every field."""
 
 import secrets
+from unittest.mock import Mock
 
 import pytest
 
@@ -8,6 +9,7 @@ from gateway.office.text.office_warnings import merge_lines
 from mesh.core.kinds import Role
 from mesh.payments.entries.automerge_change import parse_change
 from mesh.payments.formats.offline_limits import BOUNDS, ConfiguredLimits
+from mesh.payments.views.config import history
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from mesh.payments.views.config.document import VenueConfigView
 from mesh.payments.views.config.history import ReplacedValue, field_values, lost_edits
@@ -23,11 +25,19 @@ def edited(changes, *edits):
 
 
 def merged(*histories):
-    return list(dict.fromkeys(change for history in histories for change in history))
+    return list(dict.fromkeys(change for changes in histories for change in changes))
 
 
 def setting(field, value):
     return ConfigEdit(limits=ConfiguredLimits(**{field: value})) if field in BOUNDS else ConfigEdit(**{field: value})
+
+
+def test_later_edits_add_no_loads_to_the_search_for_lost_ones(monkeypatch):
+    forked = merged(edited(BASE, ConfigEdit(name="A")), edited(BASE, ConfigEdit(name="B")))
+    later = edited(forked, *(ConfigEdit(per_tap_cap_minor=cap) for cap in range(1, 20)))
+    monkeypatch.setattr(history, "load", load := Mock(wraps=history.load))
+    (lost,), loads = lost_edits(forked), load.call_count
+    assert lost_edits(later) == [lost] and load.call_count == 2 * loads
 
 
 def printed(changes, before):
