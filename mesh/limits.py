@@ -65,7 +65,9 @@ QUOTA_TELEMETRY_BYTES_MAX: Final = 16 * 1024 * 1024
 QUOTA_CONTROL_LOGS_MAX: Final = 1000
 QUOTA_CONTROL_BYTES_MAX: Final = 128 * 1024 * 1024
 QUOTA_OFFICE_LOGS_MAX: Final = 2500
-"""Control logs of a manager or gateway. Each office command that publishes something opens one."""
+"""Control logs of a gateway, or of a manager with other roles."""
+QUOTA_CHAINED_LOGS_FACTOR: Final = 8
+"""An office, whose logs are chained, may have this many times as many. Each command that writes opens one."""
 QUOTA_FORWARDER_BYTES_MAX: Final = 2 * 1024 * 1024 * 1024
 """Control bytes of a role that may publish the whole venue's acknowledgements: unbatched, 375 MB for 400,000 sales."""
 SIGNED_QUOTA_LOGS_MAX: Final = 100_000

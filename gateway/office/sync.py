@@ -216,7 +216,7 @@ class BackgroundSync:
             await trio.sleep(OBSERVE_S)
 
     async def _observe(self, device: Device, uplink: OfficeUplink, *, is_connecting: bool) -> None:
-        now, status = time.time(), device.node.status(trio.current_time())
+        now, status = time.time(), device.node.sync_status(trio.current_time())
         peers = status.peers
         is_online = device.site.connection is Connection.ONLINE
         self._without_ledger_s = 0.0 if is_online else self._without_ledger_s + OBSERVE_S
@@ -245,7 +245,7 @@ class BackgroundSync:
             if self._round_wanted is not None or self._published != own_version(device) or self._has_latecomers(device):
                 await self._publish(device, network, uplink)
             elif trio.current_time() >= recover_at:
-                peers = device.node.status(trio.current_time()).peers
+                peers = device.node.sync_status(trio.current_time()).peers
                 recover_registry(self._venue, device, has_synced=uplink.is_in_sync or any(one.in_step for one in peers))
                 recover_at = trio.current_time() + RECOVER_S
             network.on_found = lambda peer: self._discovered.add(peer.node)

@@ -26,8 +26,6 @@ from mesh.core.revocation import Revocations
 MIB: Final = 1024 * 1024
 DEFERRED_PER_LANE_MAX: Final = 16
 """Refused empty logs of one device and lane whose genesis stays in memory, in case entries follow."""
-CHAINED_LOGS_FACTOR: Final = 8
-"""An office may have this many times the logs of a manager whose geneses list all its logs."""
 _FULL_GENESIS_BYTES: Final = 30_000
 
 
@@ -54,7 +52,7 @@ def quota_of(roles: frozenset[Role], lane: Lane) -> Quota:
 def _office_quota(unchained: Quota) -> Quota:
     """The bytes are those that `unchained` allows with the largest geneses, which earlier releases wrote."""
     size_bytes = unchained.size_bytes + unchained.logs * _FULL_GENESIS_BYTES
-    return Quota(CHAINED_LOGS_FACTOR * unchained.logs, size_bytes, counts_geneses=True)
+    return Quota(limits.QUOTA_CHAINED_LOGS_FACTOR * unchained.logs, size_bytes, counts_geneses=True)
 
 
 def _device_quota(device: DeviceCertificate, lane: Lane) -> Quota:

@@ -58,7 +58,7 @@ async def append_entries(manager: Device, entries: Sequence[tuple[Kind, bytes]])
 
 async def append_groups(manager: Device, groups: Sequence[Sequence[tuple[Kind, bytes]]]) -> None:
     """Like :func:`append_entries`, but a crash splits no group, such as the two sides of a charge."""
-    if any(kind in {Kind.BANK_PAYOUT, *ADJUSTMENT_KINDS} for group in groups for kind, _ in group):
+    if any(kind in {Kind.BANK_PAYOUT, Kind.SOLD_OUT, *ADJUSTMENT_KINDS} for group in groups for kind, _ in group):
         require_edit_quota(manager.usage(Lane.CONTROL))
     for batch in _batches(track(groups, "Signing entries")):
         await manager.with_pen(partial(LogWriter.append_all, drafts=batch))

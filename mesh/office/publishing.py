@@ -93,7 +93,7 @@ class PublishingRound:
         """Stay until one peer has caught up, or none makes progress. The office may have the only copy of a sale."""
         fewest, now = math.inf, trio.current_time
         with trio.CancelScope() as stalled:
-            while peers := self._device.node.status(now()).peers:
+            while peers := self._device.node.sync_status(now()).peers:
                 self.undelivered = min(map(self._count_undelivered, peers))
                 if not self.undelivered:
                     break
@@ -162,7 +162,9 @@ class PublishingRound:
             with trio.move_on_at(deadline) as waiting:
                 node = await self._next_confirmation()
             if waiting.cancelled_caught:
-                is_downloading = self._device.node.pending_logs or self._device.node.status(deadline).coming.entries
+                is_downloading = (
+                    self._device.node.pending_logs or self._device.node.sync_status(deadline).coming.entries
+                )
                 if self._device.entries_held != stored and is_downloading:
                     progress_at = trio.current_time()
                 elif not self._has_slow_peer(trio.current_time() - progress_at):

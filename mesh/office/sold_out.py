@@ -16,7 +16,6 @@ from mesh.office.manager import append_edit, append_entries
 from mesh.office.register_status import read_register_status
 from mesh.payments.entries.automerge_change import parse_change
 from mesh.payments.entries.catalogue import Catalogue, Product
-from mesh.payments.entries.rules import RULES_SEASONS
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import Refusal, UseNewestRules
 from mesh.payments.running.device import Device
@@ -34,7 +33,7 @@ async def set_sold_out(manager: Device, numbers: Collection[int], *, is_sold_out
     changed = [product for product in products if (product.number in sold_out) != is_sold_out]
     if not changed:
         return ["This was already recorded. Nothing was changed."]
-    if rules_of(views.money_rules()).includes(RULES_SEASONS):
+    if rules_of(views.money_rules()).has_sold_out_entries:
         drafts = [views.sold_out.draft(product.number, is_sold_out=is_sold_out) for product in changed]
         await append_entries(manager, [(Kind.SOLD_OUT, draft.encode()) for draft in drafts])
     else:

@@ -255,6 +255,10 @@ class Node:
         """Return a snapshot of local contents, each peer's sync progress, and the replicas of our own logs."""
         return self._progress.status(self._links, self._offers(), self.own_replicas(), now)
 
+    def sync_status(self, now: float) -> NodeStatus:
+        """Return :meth:`status` without `own_logs`, of which an office has thousands."""
+        return self._progress.status(self._links, self._offers(), (), now)
+
     def peer_progress(self, link: int, now: float) -> PeerProgress:
         """Return the part of :meth:`status` that describes one of :attr:`links`."""
         return self._progress.status({link: self._links[link]}, self._offers(), (), now).peers[0]

@@ -76,12 +76,15 @@ class RunningOffice:
         self.program.child.process.terminate()
         await self.program.child.process.wait()
 
-    async def submit(self, route: str, page: str, fields: str) -> str:
-        """Open a page, submit one of its forms, and return the page that follows."""
-        while _PROGRESS_PAGE in (html := await self.fetch(page)):  # noqa: ASYNC110
+    async def submit(self, route: str, fields: str) -> str:
+        """Submit a form, and return its result on a page that needs no snapshot of the event."""
+        token = re.findall(r'"_token" value="(.*?)"', await self.fetch("/team"))[0]
+        return await self.fetch(route, f"_page=/team&_token={token}&{fields}".encode())
+
+    async def show(self, page: str) -> None:
+        """Wait until a page shows its figures."""
+        while _PROGRESS_PAGE in await self.fetch(page):  # noqa: ASYNC110
             await trio.sleep(THINK_S)
-        token = re.findall(r'"_token" value="(.*?)"', html)[0]
-        return await self.fetch(route, f"_page={page}&_token={token}&{fields}".encode())
 
     async def pair(self, name: str, tls: ssl.SSLContext) -> RunningOffice:
         """Return the office as a help desk's browser sees it."""

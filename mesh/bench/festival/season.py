@@ -9,7 +9,8 @@ from contextlib import closing
 from dataclasses import dataclass
 from itertools import batched, cycle, islice
 from pathlib import Path
-from typing import Final
+from statistics import median
+from typing import Final, NamedTuple
 
 import trio
 
@@ -36,7 +37,7 @@ SALES_PER_ACTION: Final = 40
 """The reference festival gets a season of 10,000 actions."""
 ACTIONS_PER_COMMAND: Final = 5
 _PAIRS: Final = 3
-"""Each measurement has this many blocks and as many switches."""
+"""Each measurement has this many blocks and as many switches. It is odd, so that the product ends up on sale."""
 _LAN: Final = Speed(kbit_per_s=100_000, round_trip_s=0)
 _SWITCHED: Final = PRODUCTS[0].number
 """The measurements switch this product, and the season switches the others."""
@@ -90,15 +91,14 @@ async def _measure_actions(directory: FestivalDirectory, wristbands: Sequence[by
         link = Link(await reader.port("ready"), _LAN)
         peer = f"--peer={LOOPBACK}:{await link.listen(nursery)}"
         link.bring_up()
-        desk = _HelpDesk(await RunningOffice.start(programs, peer), reader)
+        desk = _HelpDesk(await RunningOffice.start(programs, peer), reader, link)
         await desk.switch(is_sold_out=True)  # This waits until the bar has the season, and opens the office's log.
-        await desk.switch(is_sold_out=False)
-        before, sent_bytes = desk.office.program.usage(), link.ip_bytes
+        costs = []
         for count, number in enumerate(in_browser):
-            await desk.block(number)
-            await desk.switch(is_sold_out=count % 2 == 0)
-        cpu_s, sent_bytes = desk.office.program.usage().cpu_s - before.cpu_s, link.ip_bytes - sent_bytes
-        await desk.switch(is_sold_out=False)
+            costs += (await desk.block(number), await desk.switch(is_sold_out=count % 2 == 1))
+        before = desk.office.program.usage()
+        await desk.office.show("/lists")
+        page_cpu_s = desk.office.program.usage().cpu_s - before.cpu_s
         await desk.office.stop()
         options = (f"--venue={directory.office}", "--no-mdns", f"--interface={LOOPBACK}", peer)
         usage, result = await trio.to_thread.run_sync(run_command, "cases", "block", by_command, *options)
@@ -108,34 +108,40 @@ async def _measure_actions(directory: FestivalDirectory, wristbands: Sequence[by
         reader_mb = reader.usage().peak_mb
         nursery.cancel_scope.cancel()
     return {
-        "cpu_s": round(cpu_s / (2 * _PAIRS), 3),
-        "kb": round(sent_bytes / (2 * _PAIRS) / 1000, 2),
+        "cpu_s": round(median(cost.cpu_s for cost in costs), 3),
+        "kb": round(median(cost.ip_bytes for cost in costs) / 1000, 2),
+        "page_cpu_s": round(page_cpu_s, 2),
         "command_cpu_s": usage.cpu_s,
         "reader_mb": reader_mb,
         "reader_entries": status["entries"],
     }
 
 
+class _Cost(NamedTuple):
+    cpu_s: float
+    """The office's."""
+    ip_bytes: int
+    """Between the office and the bar, in both directions."""
+
+
 @dataclass(frozen=True, slots=True)
 class _HelpDesk:
-    """Each action includes the page before it and the page after it, and ends when both programs are idle again."""
-
     office: RunningOffice
     reader: Program
+    link: Link
 
-    async def block(self, number: str) -> None:
-        page = f"/wristbands?number={number}"
-        if "is blocked" not in await self.office.submit("/wristbands/block", page, f"number={number}"):
-            raise InvalidMeasurement(f"the office did not block {number}")
-        await self._until_idle()
+    async def block(self, number: str) -> _Cost:
+        return await self._act("/wristbands/block", f"number={number}", "is blocked")
 
-    async def switch(self, *, is_sold_out: bool) -> None:
+    async def switch(self, *, is_sold_out: bool) -> _Cost:
         field = "sell_out" if is_sold_out else "bring_back"
-        page = await self.office.submit("/lists/sold-out", "/lists", f"{field}={_SWITCHED}")
-        if "once it has synced" not in page:
-            raise InvalidMeasurement("the office did not switch a product")
-        await self._until_idle()
+        return await self._act("/lists/sold-out", f"{field}={_SWITCHED}", "once it has synced")
 
-    async def _until_idle(self) -> None:
+    async def _act(self, route: str, fields: str, expected: str) -> _Cost:
+        """An action ends when both programs are idle again. Medians leave out the office's periodic work."""
+        before, sent_bytes = self.office.program.usage(), self.link.ip_bytes
+        if expected not in await self.office.submit(route, fields):
+            raise InvalidMeasurement(f"the office refused {route} with {fields}")
         await self.reader.until_idle()
         await self.office.program.until_idle()
+        return _Cost(self.office.program.usage().cpu_s - before.cpu_s, self.link.ip_bytes - sent_bytes)

@@ -13,7 +13,6 @@ from mesh.core.log_flags import is_acknowledgement_log, is_standings_log
 from mesh.errors import PeerError
 from mesh.payments.entries.end import decode_end
 from mesh.payments.entries.night import decode_close
-from mesh.payments.entries.rules import RULES_SEASONS
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
 from mesh.replication.frontier import Segment
@@ -152,4 +151,4 @@ async def read_history(source: LogSource, serial: int) -> DeviceHistory:
         settled[log_id] = source.views.receipts.safe_seq(log_id)
     # Only an office's logs are chained, and devices with earlier rules would ignore the statement.
     is_chained = any(is_office(log.genesis.certificate) for log in logs.values())
-    return DeviceHistory(logs, settled, is_chained and rules_of(source.views.money_rules()).includes(RULES_SEASONS))
+    return DeviceHistory(logs, settled, is_chained and rules_of(source.views.money_rules()).chains_revocations)

@@ -27,8 +27,6 @@ RULES_TICKETS: Final = INTRODUCED_IN["has_tickets"]
 RULES_PAYOUT_CORRECTIONS: Final = INTRODUCED_IN["corrects_payouts"]
 RULES_SELLING: Final = INTRODUCED_IN["may_sell"]
 RULES_REFUNDS: Final = INTRODUCED_IN["has_manager_refunds"]
-RULES_SEASONS: Final = 8
-"""From this version on, every device reads SOLD_OUT entries and chained revocations."""
 
 
 class BadRules(PeerError):

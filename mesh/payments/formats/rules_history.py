@@ -77,6 +77,8 @@ class Rules:
     keeps_taps_beside_reissues: bool = _since(8)
     charges_cancelled_credits: bool = _since(8)
     keeps_torn_top_ups: bool = _since(8)
+    has_sold_out_entries: bool = _since(8)
+    chains_revocations: bool = _since(8)
 
     @property
     def is_initial(self) -> bool:

@@ -87,6 +87,10 @@ class UrgentUpdatesView:
     ) -> None:
         self._root, self._cards, self._trust, self._tickets = root, cards, cards.trust, tickets
         self._blocks = blocks
+        self._lost: dict[bytes, tuple[UrgentUpdate, ...]] = {}
+        """The updates of each blocked wristband. A register asks for all of them every few seconds, between taps."""
+        self._stale_lost = set(blocks.wristbands())
+        blocks.on_changed = self._stale_lost.add
         self._reissued: Table[bool] = tables.open("reissued wristbands")
         self._control: Table[tuple[str, bytes, int, bytes]] = tables.open("urgent entries", decode=tuple, cached=True)
         """The type, log id, seq and entry id by update id. Of several entries, the smallest is kept."""
@@ -150,7 +154,10 @@ class UrgentUpdatesView:
         for card in self.stale_wristbands():
             self.evaluate(card)
         of_wristbands = {update.id: update for known in self._evaluated.values() for update in known.updates}
-        lost = (update for card in self._blocks.wristbands() for update in self.of_lost_wristband(card))
+        while self._stale_lost:
+            card = self._stale_lost.pop()
+            self._lost[card] = tuple(self.of_lost_wristband(card))
+        lost = (update for card in sorted(self._lost) for update in self._lost[card])
         return [*self._control_updates(), *of_wristbands.values(), *lost]
 
     def of_lost_wristband(self, card: bytes) -> Iterator[UrgentUpdate]:
@@ -163,6 +170,7 @@ class UrgentUpdatesView:
         if self._versions != (versions := (self._trust.version, self._cards.rules())):
             self._versions = versions
             self._evaluated.clear()
+            self._stale_lost.update(self._lost)
         candidates = {*self._cards.conflict_candidates(), *self._reissued, *self._tickets.repeated_wristbands()}
         return sorted(candidates - self._evaluated.keys())
 

@@ -13,6 +13,8 @@ from mesh.payments.views.wristbands.use_after_block import find_use_after_block
 def used_after_block_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
     cards = holdings.views.cards
     for wristband, blocked_ms in holdings.views.blocks.all_blocked(cards).items():
+        if cards.last_tap_ms(wristband) <= blocked_ms:  # True of nearly all, and much cheaper than an account.
+            continue
         undecided = [tap for use in find_use_after_block(cards, wristband, blocked_ms) for tap in use.undecided]
         if not undecided:
             continue

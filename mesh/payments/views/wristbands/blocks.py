@@ -3,7 +3,7 @@
 Blocks form an observed-remove set: a manager lifts only those that they know of, so another office's block survives.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 
@@ -13,6 +13,7 @@ from mesh.payments.entries.wristband_block import WristbandBlock, decode_wristba
 from mesh.payments.formats.tap_labels import CONFIRMED_OWNER
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import replacements, with_successors
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.payments.views.wristbands.witnesses import Wristbands
 from mesh.replication.trust import TrustView
 
@@ -22,6 +23,8 @@ class BlocksView:
         self._trust = trust
         self._entries: dict[bytes, dict[tuple[bytes, int, bytes], WristbandBlock]] = {}
         """By wristband, and then by log id, seq and entry id."""
+        self.on_changed: Callable[[bytes], None] = lambda wristband: None
+        """Observer of each entry that is added."""
 
     def fold(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
         """Add an entry. It is ignored if it is malformed or not from a manager."""
@@ -29,6 +32,7 @@ class BlocksView:
             with suppress(PeerError):
                 block = decode_wristband_block(body)
                 self._entries.setdefault(block.wristband, {})[log_id, seq, entry_id] = block
+                self.on_changed(block.wristband)
 
     def wristbands(self) -> list[bytes]:
         return sorted(self._entries)
@@ -50,9 +54,10 @@ class BlocksView:
         """Return the time of the earliest block in force, if any."""
         return min((block.blocked_ms for block in self.in_force(wristband, cards)), default=None)
 
-    def all_blocked(self, cards: Wristbands) -> dict[bytes, int]:
+    def all_blocked(self, cards: WristbandsView) -> dict[bytes, int]:
         """Return :meth:`blocked_ms` for every blocked wristband, in the order of their ids."""
-        candidates = sorted(with_successors(cards, self._entries, origin=b""))
+        replaced = self._entries.keys() & cards.reissued_cards()  # Following a wristband computes its account.
+        candidates = sorted({*self._entries, *with_successors(cards, replaced, origin=b"")})
         return {card: time_ms for card in candidates if (time_ms := self.blocked_ms(card, cards)) is not None}
 
     def was_reported(self, wristband: bytes, cards: Wristbands) -> bool:

@@ -282,6 +282,10 @@ class WristbandsView:
         """Return the time of one of a wristband's transactions, by its author's clock."""
         return next(int(row[-1]) for row in PACKED.iter_unpack(self._state.packed[card]) if row[2] == txn.entry_id)
 
+    def last_tap_ms(self, card: bytes) -> int:
+        """Return the latest time of a wristband's transactions, valid or not, or 0. It computes no account."""
+        return max((int(row[-1]) for row in PACKED.iter_unpack(self._state.packed.get(card) or b"")), default=0)
+
     def latest_ms_before(self, card: bytes, written: bytes) -> int:
         """Return an upper bound on the times of the taps that led up to a record, without computing an account."""
         return latest_time_before(self._state.packed.get(card) or b"", written)
@@ -312,6 +316,10 @@ class WristbandsView:
     def replaced_by_reissue(self, card: bytes) -> frozenset[bytes]:
         """Return the ids of the old wristbands that a well-formed reissue, valid or not, moved onto this one."""
         return frozenset(self._state.replaces.get(card) or ())
+
+    def reissued_cards(self) -> set[bytes]:
+        """Return the ids of all old wristbands that :meth:`replaced_by_reissue` names."""
+        return {old for _, replaced in self._state.replaces.items() for old in replaced}
 
     def log_ids(self) -> dict[int, bytes]:
         """Return the ids of the opened logs, by the local numbers used in `Transaction.log`."""

@@ -22,8 +22,8 @@ from mesh.office.cutoff.plan import BadCutoffPosition, CutoffPosition, CutoffPre
 from mesh.office.manager import append_entries, as_manager, open_manager
 from mesh.office.revoke import revoke
 from mesh.office.session import OfficeSession
-from mesh.payments.entries.rules import RULES_SEASONS
 from mesh.payments.entries.sold_out import SoldOutSwitch
+from mesh.payments.formats.rules_history import INTRODUCED_IN
 from mesh.payments.running.device import open_device
 from mesh.payments.views.device_views import DeviceViews
 from mesh.shell.identity.keys import load_identity
@@ -41,6 +41,7 @@ from tools.audit.accounts.signed_logs import find_trusted, read_logs
 VENUE = Venue()
 DEPUTY = VENUE.device("deputy", Role.MANAGER)
 LISTED_MAX = 8
+RULES_CHAINED = INTRODUCED_IN["chains_revocations"]
 
 
 @pytest.fixture
@@ -267,7 +268,7 @@ def test_revocation_keeps_or_cuts_every_log_on_devices_in_the_ledger_and_in_an_a
 
 
 def test_earlier_rules_get_a_statement_that_every_device_reads(venue, season):
-    store_logs(venue / "manager", config_log(VENUE, rules=RULES_SEASONS - 1), *season)
+    store_logs(venue / "manager", config_log(VENUE, rules=RULES_CHAINED - 1), *season)
     result = trio.run(revoke, venue, "deputy", None)
     assert not result.statement.is_chained and result.left_out == len(season) - LISTED_MAX
     assert result.statement.cut == {log.log_id: Position(1, log.ids[1]) for log in season[:LISTED_MAX]}

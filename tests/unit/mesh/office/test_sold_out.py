@@ -11,14 +11,15 @@ from mesh.office.sold_out import set_sold_out, sold_out_products
 from mesh.office.spreadsheets.prices import read_prices
 from mesh.office.state import load_office
 from mesh.office.venue import edit_document
-from mesh.payments.entries.rules import RULES_SEASONS
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.rules_history import INTRODUCED_IN
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.history import field_values
 from tests.support.devices.joining import make_event
 
 MENU = "product;price;deposit\nBeer;5;Cup\nWine;6;\nCup;2;\n"
 BEER, WINE, CUP = 1, 2, 3
+RULES_ENTRIES = INTRODUCED_IN["has_sold_out_entries"]
 
 
 def publish(venue, menu):
@@ -75,7 +76,7 @@ def test_only_products_for_sale_have_a_switch(venue, number, message):
 
 @pytest.mark.parametrize("quota", ["DOCUMENT_CHANGES_MAX", "DOCUMENT_OPERATIONS_MAX"])
 def test_switches_under_earlier_rules_leave_room_for_settings_and_can_be_undone(venue, monkeypatch, quota):
-    trio.run(edit_document, venue, ConfigEdit(rules=RULES_SEASONS - 1))
+    trio.run(edit_document, venue, ConfigEdit(rules=RULES_ENTRIES - 1))
     switch(venue, BEER)
     monkeypatch.setattr(sold_out, quota, 4)
     with refused("too many changes"):
@@ -85,9 +86,9 @@ def test_switches_under_earlier_rules_leave_room_for_settings_and_can_be_undone(
 
 
 def test_newest_rules_keep_earlier_switches_and_add_no_change_to_the_configuration(venue):
-    trio.run(edit_document, venue, ConfigEdit(rules=RULES_SEASONS - 1))
+    trio.run(edit_document, venue, ConfigEdit(rules=RULES_ENTRIES - 1))
     switch(venue, BEER, WINE)
-    trio.run(edit_document, venue, ConfigEdit(rules=RULES_SEASONS))
+    trio.run(edit_document, venue, ConfigEdit(rules=RULES_ENTRIES))
     before = trio.run(load_office, venue)
     assert before.sold_out == {BEER, WINE}
     for is_sold_out in (False, True, False):
