@@ -322,7 +322,6 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.CHIP_KEY: lambda views, entry: views.chip_keys.fold(*entry.with_roles),
     Kind.END: _fold_end,
     **{kind: partial(_fold_night, kind) for kind in NIGHT_KINDS},
-    Kind.CARRIED: lambda views, entry: views.carried.fold(entry.body, entry.time_ms, entry.author.serial),
     Kind.RULES: _fold_rules,
     Kind.ALLOWANCE_NOTICE: _fold_allowance_notice,
     Kind.DEVICE: _fold_device,
@@ -342,6 +341,7 @@ _TABLE_FOLDS: Final[_Folds] = {
     Kind.SIGHTING: lambda views, entry: views.cards.fold_sighting(*entry.with_roles),
     Kind.TICKET_LIST: lambda views, entry: views.tickets.fold_list(*entry.with_roles),
     Kind.SOLD_OUT: lambda views, entry: views.sold_out.fold(*entry.with_roles, time_ms=entry.time_ms),
+    Kind.CARRIED: lambda views, entry: views.carried.fold(entry.body, entry.time_ms, entry.author.serial),
     Kind.DOUBLE_SPEND: lambda views, entry: views.proofs.fold(entry.body),
 }
 _CONTROL_FOLDS: Final = _REPLAYED_FOLDS | _TABLE_FOLDS

@@ -21,6 +21,7 @@ type BatchReader = Callable[[bytes, int, int], Iterator[EntryBatch]]
 
 OPENING_ENTRIES: Final = 8
 """The first sale of a money log is nearly always among this many entries."""
+_FOLDED_KINDS: Final = REPLAYED_KINDS | {Kind.CARRIED}
 _DISTRUST_KINDS: Final = frozenset({Kind.REVOCATION, Kind.FORK_PROOF})
 
 
@@ -65,7 +66,7 @@ def _fold_first_sale(views: DeviceViews, log_id: bytes, batches: BatchReader) ->
 def _fold_control(views: DeviceViews, geneses: Mapping[bytes, Genesis], batch: EntryBatch) -> None:
     views.closes.fold_postings(batch)
     for index, (_, _, _, _, _, kind, _) in enumerate(batch.fields):
-        if kind in REPLAYED_KINDS:
+        if kind in _FOLDED_KINDS:
             views.fold_control(batch.front(index + 1).tail(index), geneses[batch.log_id])
     fold_distrust(views, batch)
 

@@ -74,7 +74,7 @@ class DeviceRecord:
         geneses = [self._views.closes.geneses[log_id] for log_id in self._views.closes.logs(self.device.serial)]
         return not geneses or any(map(stated_night, geneses))
 
-    @property
+    @cached_property
     def stated_night(self) -> int:
         """The newest night that the device has said it was in, or 0."""
         own = (mark.night for mark in self.marks if mark.event.is_by_reader)

@@ -6,8 +6,11 @@ import pytest
 import trio
 
 from mesh.core.kinds import Kind
+from mesh.core.log_flags import is_decision_log
 from mesh.office.cases import record_answer
-from mesh.office.manager import append_entries, as_manager
+from mesh.office.manager import append_entries, as_manager, manager_holdings
+from mesh.office.state import load_office
+from mesh.payments.entries.fields import KIND
 from mesh.payments.entries.wristband_block import WristbandBlock
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.office import OfficeUser
@@ -34,6 +37,21 @@ def test_page_shows_later_use_and_a_claim_stays_held_after_unblocking(tmp_path):
             page = manager.submit(page, "/wristbands/block")
             assert "replacement PIN" in page.text and pin not in page.text
             assert "after it was blocked as lost" not in manager.get("/overview").text
+
+
+def test_running_office_signs_all_its_actions_in_one_log(tmp_path):
+    with TeamEvent(tmp_path) as event:
+        with manager_holdings(event.office) as holdings:
+            before = set(holdings.own)
+        with running_office(event.office) as laptop:
+            page = laptop.get(f"/wristbands?number={event.number}")
+            for route in ("/wristbands/block", "/wristbands/unblock", "/wristbands/block"):
+                page = laptop.submit(page, route)
+                trio.run(load_office, event.office)  # The sync has to close its device for this.
+        with manager_holdings(event.office) as holdings:
+            (log_id,) = (one for one in holdings.own.keys() - before if is_decision_log(holdings.geneses[one]))
+            kinds = [fields[KIND] for batch in holdings.batches(log_id) for fields in batch.fields]
+    assert kinds.count(Kind.WRISTBAND_BLOCK) == 3
 
 
 @pytest.mark.full

@@ -8,7 +8,9 @@ from random import Random
 import pytest
 import trio
 
+from gateway.settlement.audit import audit
 from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import DATABASE_FILE
 from mesh import limits
 from mesh.core.chain import KnownHead, parse_genesis
 from mesh.core.entry import Position
@@ -16,12 +18,13 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.lineage import log_number, log_order
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.core.quota import Quotas, charged_bytes
-from mesh.core.revocation import Revocations
+from mesh.core.revocation import Revocations, chained_version, sign_revocation
 from mesh.errors import StorageError
 from mesh.office.cutoff.plan import BadCutoffPosition, CutoffPosition, CutoffPreset
 from mesh.office.manager import append_entries, as_manager, open_manager
 from mesh.office.revoke import revoke
 from mesh.office.session import OfficeSession
+from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.sold_out import SoldOutSwitch
 from mesh.payments.formats.rules_history import INTRODUCED_IN
 from mesh.payments.running.device import open_device
@@ -32,6 +35,7 @@ from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from tests.support.devices.office import write_office
 from tests.support.devices.replicas import put, store_logs
 from tests.support.factory import LogWriter, Venue
+from tests.support.histories import clone_case
 from tests.support.replication.batches import FILLER, genesis_of
 from tests.support.replication.network import runs_of
 from tests.support.replication.quotas import offer
@@ -272,6 +276,28 @@ def test_earlier_rules_get_a_statement_that_every_device_reads(venue, season):
     result = trio.run(revoke, venue, "deputy", None)
     assert not result.statement.is_chained and result.left_out == len(season) - LISTED_MAX
     assert result.statement.cut == {log.log_id: Position(1, log.ids[1]) for log in season[:LISTED_MAX]}
+
+
+def test_ledger_posts_a_decision_once_the_chain_reaches_its_log(tmp_path):
+    scene, root = clone_case.ClonedWristband(), clone_case.VENUE.root
+    scene.decide(CaseAction.CREDIT, scene.own, by=scene.deputy)
+    link = LogWriter(scene.deputy.device, Lane.CONTROL, number=1, known=[scene.deputy])
+    statement = sign_revocation(
+        clone_case.VENUE._key.sign,
+        serial=link.device.certificate.serial,
+        number=1,
+        cut={link.log_id: Position(0, link.head_id)},
+        version=chained_version(root),
+    )
+    with closing(SqliteLedger(tmp_path / DATABASE_FILE, root)) as ledger:
+        ledger.accept(clone_case.uploads(scene.logs))
+        decided = ledger.reports.wristband_balances()
+        scene.office.append(Kind.REVOCATION, statement)
+        ledger.accept(clone_case.uploads([scene.office]))
+        assert ledger.reports.wristband_balances() != decided
+        ledger.accept(clone_case.uploads([link]))
+        assert ledger.reports.wristband_balances() == decided
+        assert audit(tmp_path, root).differences == ()
 
 
 def test_missing_log_does_not_silently_cut_those_before_it(venue, season):
