@@ -31,7 +31,7 @@ from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.own_logs import OwnLogs
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
-from mesh.shell.system.runtime import unix_ms
+from mesh.shell.system.clock import unix_ms
 
 SALES_PER_ACTION: Final = 40
 """The reference festival gets a season of 10,000 actions."""
@@ -93,7 +93,7 @@ async def _measure_actions(directory: FestivalDirectory, wristbands: Sequence[by
         link.bring_up()
         desk = _HelpDesk(await RunningOffice.start(programs, peer), reader, link)
         await desk.switch(is_sold_out=True)  # This waits until the bar has the season, and opens the office's log.
-        costs = []
+        costs: list[_Cost] = []
         for count, number in enumerate(in_browser):
             costs += (await desk.block(number), await desk.switch(is_sold_out=count % 2 == 1))
         before = desk.office.program.usage()
