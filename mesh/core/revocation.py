@@ -18,7 +18,7 @@ Statements merge independently of their order (docs/spec/revocation.md):
 * If several share that number, an entry must be valid under all of them, until a higher number resolves the conflict.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, TypeGuard
 
@@ -145,18 +145,29 @@ def _parse_cutoff(positions: list[Value]) -> dict[bytes, Position]:
     return cut
 
 
-def required_positions(cutoff: Mapping[bytes, Position], geneses: Mapping[bytes, Genesis]) -> set[bytes]:
-    """Return the logs that a chained statement must list to keep exactly `cutoff`, as far as `geneses` show."""
-    implied: dict[bytes, Position] = {}
+def required_positions(
+    cutoff: Mapping[bytes, Position], geneses: Mapping[bytes, Genesis], ancestors: Container[bytes] = ()
+) -> set[bytes]:
+    """Return the logs that a chained statement must list to keep exactly `cutoff`, as far as `geneses` show.
+
+    A genesis may list a log that grew afterwards. That needs no position if the head is known to be in `ancestors`, the
+    ids of kept entries. Otherwise it may be on another branch, which a node would trust until the next genesis arrives.
+    """
+    implied, misleading = set[bytes](), set[bytes]()
     for head in (head for log_id in cutoff.keys() & geneses.keys() for head in geneses[log_id].known_heads):
-        position = Position(head.seq, head.id)
-        implied[head.log_id] = max(position, implied.get(head.log_id, position))
-    return {log_id for log_id in cutoff.keys() | implied.keys() if cutoff.get(log_id) != implied.get(log_id)}
+        position = cutoff.get(head.log_id)
+        if position == Position(head.seq, head.id):
+            implied.add(head.log_id)
+        elif position is None or head.seq >= position.seq or head.id not in ancestors:
+            misleading.add(head.log_id)
+    return (cutoff.keys() - implied) | misleading
 
 
-def chain_cutoff(cutoff: Mapping[bytes, Position], geneses: Mapping[bytes, Genesis]) -> dict[bytes, Position] | None:
+def chain_cutoff(
+    cutoff: Mapping[bytes, Position], geneses: Mapping[bytes, Genesis], ancestors: Container[bytes] = ()
+) -> dict[bytes, Position] | None:
     """Return the positions of a chained statement that keeps `cutoff`, or None if too many are required."""
-    listed = required_positions(cutoff, geneses)
+    listed = required_positions(cutoff, geneses, ancestors)
     if (spare := REVOCATION_CUT_LOGS_MAX - len(listed)) < 0:
         return None
     # A node that lacks a log cannot trust the earlier ones, back to the next that is listed. Most lack the newest.

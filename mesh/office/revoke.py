@@ -24,7 +24,6 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import (
     Revocations,
     RevocationStatement,
-    chain_cutoff,
     chained_version,
     parse_revocation,
     sign_revocation,
@@ -321,7 +320,7 @@ def _sign(authority: Authority, last: int, preview: RevocationPreview) -> Revoca
     if len(cutoff) <= REVOCATION_CUT_LOGS_MAX:
         body = sign(cut=cutoff)
     else:
-        positions = chain_cutoff(cutoff, record.history.geneses())
+        positions = record.history.chained_positions(cutoff)
         assert positions is not None, "the plan leaves out what does not fit"
         body = sign(cut=positions, version=chained_version(authority.root))
     statement = parse_revocation(body, authority.root)

@@ -40,6 +40,7 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.reissue_override import ReissueOverride
 from mesh.payments.entries.release import UNSTATED, Release, ReleaseReport
 from mesh.payments.entries.sighting import encode_sighting
+from mesh.payments.entries.sold_out import SoldOutSwitch
 from mesh.payments.entries.staff import Cashier, StaffList
 from mesh.payments.entries.stock_count import DeviceMark, StockCount
 from mesh.payments.entries.supplement import Supplement
@@ -319,6 +320,13 @@ def wristband_blocks():
     return [as_history(VENUE, [LogWriter(TILL), office])]
 
 
+def sold_out_switches():
+    office = checkpoints.office_log([])
+    for number, is_sold_out in ((1, True), (2, False)):
+        office.append(Kind.SOLD_OUT, SoldOutSwitch(7, number, is_sold_out).encode())
+    return [as_history(VENUE, [LogWriter(TILL), office])]
+
+
 def standings():
     return [as_history(VENUE, [LogWriter(TILL), checkpoints.office_log([]), checkpoints.standings_log()])]
 
@@ -447,6 +455,7 @@ SOURCES = (
     unfinished_deposits,
     stock_counts,
     unattributed_money,
+    sold_out_switches,
 )
 
 if __name__ == "__main__":

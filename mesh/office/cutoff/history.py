@@ -10,6 +10,7 @@ from mesh.core.entry import NO_PREV, Position, decode_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.core.lineage import is_office, log_number
 from mesh.core.log_flags import is_acknowledgement_log, is_standings_log
+from mesh.core.revocation import chain_cutoff
 from mesh.errors import PeerError
 from mesh.payments.entries.end import decode_end
 from mesh.payments.entries.night import decode_close
@@ -116,8 +117,13 @@ class DeviceHistory:
     may_chain: bool = False
     """True if a revocation of the device may be a chained statement."""
 
-    def geneses(self) -> dict[bytes, Genesis]:
-        return {log_id: log.genesis for log_id, log in self.logs.items()}
+    def chained_positions(self, cutoff: Mapping[bytes, Position]) -> dict[bytes, Position] | None:
+        """Return the positions of a chained statement that keeps `cutoff`, or None if there can be none."""
+        if not self.may_chain:
+            return None
+        chains = (log.chain_to(cutoff[log_id].id) for log_id, log in self.logs.items() if log_id in cutoff)
+        geneses = {log_id: log.genesis for log_id, log in self.logs.items()}
+        return chain_cutoff(cutoff, geneses, {entry.id for chain in chains for entry in chain})
 
     def oldest_first(self) -> list[LogHistory]:
         """Return the logs so that each follows those that its genesis lists, if the lists are genuine."""

@@ -17,7 +17,6 @@ from mesh.core.chain import KnownHead
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
 from mesh.core.lineage import log_number
 from mesh.core.log_flags import stated_log_number
-from mesh.core.revocation import required_positions
 from mesh.errors import LocalError
 from mesh.limits import REVOCATION_CUT_LOGS_MAX
 from mesh.office.cutoff.history import DeviceHistory, LogHistory
@@ -233,7 +232,7 @@ def _drop_excess(history: DeviceHistory, cutoff: dict[bytes, Position], named: C
     """Remove the least important logs until the cutoff fits into a statement. Return how many of them had entries."""
     if len(named) > REVOCATION_CUT_LOGS_MAX:
         raise BadCutoffPosition(f"a cutoff can cover at most {REVOCATION_CUT_LOGS_MAX} logs; nothing was signed")
-    if history.may_chain and len(required_positions(cutoff, history.geneses())) <= REVOCATION_CUT_LOGS_MAX:
+    if history.chained_positions(cutoff) is not None:
         return 0
 
     def priority(log_id: bytes) -> tuple[int, int, bytes]:

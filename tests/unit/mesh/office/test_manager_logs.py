@@ -271,6 +271,18 @@ def test_revocation_keeps_or_cuts_every_log_on_devices_in_the_ledger_and_in_an_a
     assert [log.ids[1] in trusted for log in season] == [index < kept for index in range(len(season))]
 
 
+def test_logs_that_grew_after_a_genesis_listed_them_need_no_positions(venue, season):
+    logs = []
+    for number in range(LISTED_MAX * 2):
+        acknowledgements = LogWriter(DEPUTY, Lane.CONTROL, number=2 * number, known=logs[-2:])
+        logs += (acknowledgements, LogWriter(DEPUTY, Lane.CONTROL, number=2 * number + 1, known=[acknowledgements]))
+        for log in logs[-2:]:
+            log.append(FILLER, b"")
+    store_logs(venue / "manager", config_log(VENUE), *logs)
+    result = trio.run(revoke, venue, "deputy", None)
+    assert result.statement.is_chained and not result.left_out
+
+
 def test_earlier_rules_get_a_statement_that_every_device_reads(venue, season):
     store_logs(venue / "manager", config_log(VENUE, rules=RULES_CHAINED - 1), *season)
     result = trio.run(revoke, venue, "deputy", None)
