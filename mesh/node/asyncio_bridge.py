@@ -3,15 +3,13 @@
 import asyncio
 import threading
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from functools import partial
-from typing import Any
 
 import outcome
 import trio
 
-from mesh.node.asyncio_waits import asyncio_task_awaits
 from mesh.node.calls import Calls, Job, Lock, MakeCalls
 
 
@@ -160,26 +158,16 @@ class _AsyncioCalls(Calls):
     def create_lock(self) -> Lock:
         return asyncio.Lock()
 
-    async def acquire_unless(self, lock: Lock, gives_up: Callable[[], bool], interval_s: float) -> None:
-        async def watch() -> None:
-            while True:
-                await asyncio.sleep(interval_s)
-                if gives_up():
-                    timeout.reschedule(0)
-                    return
-
-        async with asyncio.timeout(None) as timeout:
-            watcher = asyncio.create_task(watch())
-            try:
-                await lock.acquire()
-            finally:
-                watcher.cancel()
+    @contextmanager
+    def call_later(self, delay_s: float, function: Callable[[], None]) -> Iterator[None]:
+        timer = asyncio.get_running_loop().call_later(delay_s, function)
+        try:
+            yield
+        finally:
+            timer.cancel()
 
     def current_task(self) -> object:
         return asyncio.current_task()
-
-    def awaits(self, task: Any, other: Any) -> bool:
-        return asyncio_task_awaits(task, other)
 
 
 class _NodeThread[Result](threading.Thread):

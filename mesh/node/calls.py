@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, Protocol
+from typing import Protocol
 
 import trio
 
@@ -90,42 +90,25 @@ class Calls:
         """Return a lock for the application's tasks."""
         return trio.Lock()
 
-    async def acquire_unless(self, lock: Lock, gives_up: Callable[[], bool], interval_s: float) -> None:
-        """Wait for a lock from :meth:`create_lock`, and ask `gives_up` at intervals, without leaving the lock's queue.
+    @contextmanager
+    def call_later(self, delay_s: float, function: Callable[[], None]) -> Iterator[None]:
+        """Call `function` in the application's thread if the block is still running after `delay_s`."""
+        scope = trio.CancelScope()
 
-        Raises:
-            TimeoutError: It returned True.
-        """
-        waiting, watching = trio.CancelScope(), trio.CancelScope()
+        async def call() -> None:
+            with scope:
+                await trio.sleep(delay_s)
+            if not scope.cancel_called:
+                function()
 
-        async def watch() -> None:
-            with watching:
-                while not waiting.cancel_called:
-                    await trio.sleep(interval_s)
-                    if not watching.cancel_called and gives_up():
-                        waiting.cancel()
-
-        trio.lowlevel.spawn_system_task(watch)  # The end of a nursery could raise while the lock is held.
+        trio.lowlevel.spawn_system_task(call)  # The end of a nursery could raise after the block has taken a lock.
         try:
-            with waiting:
-                await lock.acquire()
+            yield
         finally:
-            watching.cancel()
-        if waiting.cancelled_caught:
-            raise TimeoutError
+            scope.cancel()
 
     def current_task(self) -> object:
         return trio.lowlevel.current_task()
-
-    def awaits(self, task: Any, other: Any) -> bool:
-        """Return True if one of the application's tasks is the other, or is suspended until it ends."""
-        while other is not task:
-            nursery = other.parent_nursery
-            # Trio has no public way to tell whether a nursery's block has ended.
-            if nursery is None or not nursery._parent_waiting_in_aexit:  # noqa: SLF001
-                return False
-            other = nursery.parent_task
-        return True
 
     @contextmanager
     def track(self) -> Iterator[None]:

@@ -141,10 +141,7 @@ class Document(Mapping[str, Any]):
         async with self._exclusively():
             editing = self._edit_current() if at is None or at == self.version else self._edit_version(at)
             async with editing as transaction:
-                try:
-                    yield MapDraft(transaction, ROOT)
-                finally:
-                    self._lock.end_block()
+                yield MapDraft(transaction, ROOT)
 
     async def undo(self, entries: Iterable[Entry]) -> dict[tuple[str | int | None, ...], list[Any]]:
         """Add an edit that undoes the given ones, and keeps all others, whether earlier, concurrent or later.

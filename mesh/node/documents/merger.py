@@ -34,7 +34,7 @@ _OMITS_EDITS: Final = (
 )
 _IS_DELAYED: Final = (
     "an edit is still waiting for earlier ones; "
-    "if an open edit's block waits for its task, as through an event or a queue, this is a deadlock"
+    "if an open edit's block waits for its task without a timeout, this is a deadlock"
 )
 
 

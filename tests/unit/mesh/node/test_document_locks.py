@@ -1,7 +1,6 @@
 """Nested edits end, under both event loops."""
 
 import asyncio
-import threading
 from functools import partial
 
 import pytest
@@ -93,19 +92,15 @@ def test_cycle_through_three_tasks_and_two_nodes_refuses_one_edit(mesh, run):
 
 
 @under_both_loops
-def test_awaited_child_task_cannot_edit_its_parents_document(mesh, run, monkeypatch):
+def test_awaited_child_task_can_edit_other_documents(mesh, run):
     async def main():
         async with mesh.open("a") as a:
             document, other = await notes(a), await a.document("other")
             async with document.edit() as root:
-                (error,) = await gather(partial(put, a, child=1))
-                assert error.startswith("deadlock: this edit of 'notes' waits for a block")
                 assert await gather(partial(move, other, await a.document("third"))) == []
                 root["parent"] = 1
-            assert await gather(partial(put, a, later=1)) == []
-            assert document == {"parent": 1, "later": 1}
+            assert (document, other) == ({"parent": 1}, {"tents": 9})
 
-    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
     run(main)
 
 
@@ -126,7 +121,7 @@ def test_background_task_started_in_an_edit_waits_for_it(mesh, monkeypatch):
             await background
             assert document == {"count": 2}
 
-    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", DEADLINE_S)
+    monkeypatch.setattr(locks, "REPORT_AFTER_S", DEADLINE_S)
     asyncio.run(main())
 
 
@@ -140,80 +135,33 @@ async def test_edit_of_an_old_version_cannot_be_nested_in_its_document(mesh):
                 await put(a)
 
 
-async def await_in_group(coroutine):
-    async with asyncio.TaskGroup() as group:
-        group.create_task(coroutine)
-
-
-async def await_with_wait(coroutine):
-    (task,), _ = await asyncio.wait([asyncio.create_task(coroutine)])
-    task.result()
-
-
-async def await_as_completed(coroutine):
-    for result in asyncio.as_completed([coroutine]):
-        await result
-
-
 @pytest.mark.parametrize(
-    "start",
+    "wait",
     [
-        asyncio.create_task,
-        asyncio.shield,
-        await_in_group,
-        await_with_wait,
-        await_as_completed,
-        lambda coroutine: asyncio.create_task(asyncio.wait_for(asyncio.gather(coroutine), DEADLINE_S)),
+        lambda task: asyncio.wait([task], timeout=DEADLINE_S),
+        lambda task: asyncio.wait([task], return_when=asyncio.FIRST_COMPLETED),
+        lambda task: asyncio.wait([task]),
+        lambda task: asyncio.wait_for(asyncio.shield(task), DEADLINE_S),
+        lambda task: next(asyncio.as_completed([task])),
     ],
-    ids=["directly", "shield", "task group", "wait", "as_completed", "through another task"],
+    ids=["timeout", "first", "all", "shield", "as_completed"],
 )
-def test_each_way_of_awaiting_a_task_is_a_deadlock(mesh, monkeypatch, start):
-    async def main():
-        async with asyncio.timeout(DEADLINE_S), mesh.open("a") as a, (await notes(a)).edit():
-            with pytest.RaisesGroup(pytest.RaisesExc(RuntimeError, match="deadlock"), allow_unwrapped=True):
-                await start(put(a, child=1))
-
-    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
-    asyncio.run(main())
-
-
-def test_awaiting_a_task_that_was_started_before_the_block_is_a_deadlock(mesh, monkeypatch):
-    async def main():
-        async with asyncio.timeout(DEADLINE_S), mesh.open("a") as a:
-            document, has_begun = await notes(a), asyncio.Event()
-
-            async def edit_later():
-                await has_begun.wait()
-                await put(a, child=1)
-
-            earlier = asyncio.create_task(edit_later())
-            async with document.edit():
-                has_begun.set()
-                with pytest.raises(RuntimeError, match="deadlock"):
-                    await earlier
-
-    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
-    asyncio.run(main())
-
-
-@pytest.mark.parametrize(
-    "bound", [{"timeout": DEADLINE_S}, {"return_when": asyncio.FIRST_COMPLETED}], ids=["timeout", "first"]
-)
-def test_wait_that_can_end_without_the_task_is_no_deadlock(mesh, monkeypatch, bound):
+def test_task_that_a_block_awaits_for_a_while_is_reported_and_keeps_its_edit(mesh, monkeypatch, wait):
     async def main():
         async with asyncio.timeout(DEADLINE_S), mesh.open("a") as a:
             document = await notes(a)
-            async with document.edit():
-                holder, child = asyncio.current_task(), asyncio.create_task(put(a, child=1))
-                monkeypatch.setattr(document._lock, "_report", lambda is_delayed: is_delayed and holder.cancel())
-                with pytest.raises(asyncio.CancelledError):
-                    await asyncio.wait([child], **bound)
-                holder.uncancel()
+            async with document.edit() as root:
+                child = asyncio.create_task(put(a, child=1))
+                with pytest.raises(TimeoutError):
+                    async with asyncio.timeout(None) as timeout:
+                        monkeypatch.setattr(document._lock, "_report", lambda _: timeout.reschedule(0))
+                        await wait(child)
                 monkeypatch.setattr(document._lock, "_report", lambda _: None)
+                root["parent"] = 1
             await child
-            assert document == {"child": 1}
+            assert document == {"parent": 1, "child": 1}
 
-    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
+    monkeypatch.setattr(locks, "REPORT_AFTER_S", 0.01)
     asyncio.run(main())
 
 
@@ -248,54 +196,24 @@ def test_tasks_of_a_slow_edit_are_reported_and_keep_their_order(mesh, run, monke
             assert document == {"days": {"monday": [0, 1, 2, 3]}}
             assert not a.status().errors
 
-    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
+    monkeypatch.setattr(locks, "REPORT_AFTER_S", 0.01)
     run(main)
     assert caplog.text.count("edits of notes: an edit is still waiting") == 1
 
 
 @under_both_loops
-def test_slow_edit_that_later_awaits_its_task_is_a_deadlock(mesh, run, monkeypatch):
+def test_cancelled_wait_ends_its_report(mesh, run, monkeypatch):
     async def main():
         async with mesh.open("a") as a:
             document = await notes(a)
             async with document.edit() as root:
-                with pytest.RaisesGroup(pytest.RaisesExc(RuntimeError, match="deadlock")):
+                with pytest.RaisesGroup(InterruptedError):
                     async with open_group() as group:
                         await start_delayed(group, document, partial(put, a, child=1))
+                        raise InterruptedError
+                assert not a.status().errors
                 root["parent"] = 1
-            assert (document, a.status().errors) == ({"parent": 1}, {})
+            assert document == {"parent": 1}
 
-    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
+    monkeypatch.setattr(locks, "REPORT_AFTER_S", 0.01)
     run(main)
-
-
-def test_background_task_is_not_refused_while_the_edit_is_only_being_stored(mesh, monkeypatch):
-    async def main():
-        async with asyncio.timeout(DEADLINE_S), mesh.open("a") as a:
-            document = await notes(a)
-            is_checked = threading.Event()
-
-            def report(is_delayed):
-                if document._lock.holder is None:
-                    is_checked.set()
-
-            async def append_after_a_check(*arguments):
-                assert await trio.to_thread.run_sync(is_checked.wait, DEADLINE_S)
-                await append(*arguments)
-
-            async def edit_in_background():
-                async with document.edit() as root:
-                    root["background"] = 1
-
-            append = document._merger.append
-            monkeypatch.setattr(document._lock, "_report", report)
-            monkeypatch.setattr(document._merger, "append", append_after_a_check)
-            async with document.edit() as root:
-                background = asyncio.create_task(edit_in_background())
-                await asyncio.sleep(0)
-                root["parent"] = 1
-            await background
-            assert document == {"parent": 1, "background": 1}
-
-    monkeypatch.setattr(locks, "CHECK_INTERVAL_S", 0.01)
-    asyncio.run(main())
