@@ -31,7 +31,7 @@ type _Stored = tuple[Entry, bytes]
 """An entry of any kind, and the id of its predecessor."""
 
 
-def _read_segments(author: str, log_id: bytes, segments: Sequence[Segment], store: BatchStore) -> list[_Stored]:
+def read_segments(author: str, log_id: bytes, segments: Sequence[Segment], store: BatchStore) -> list[_Stored]:
     """Decode whole segments, which is several times faster than decoding each entry."""
     batches = [validate_batch(log_id, store.read_entries(log_id, segment)) for segment in segments]
     return [
@@ -156,7 +156,7 @@ class Feed:
         if self._trust.is_revoked(log_id) and self._trust.log_trust(log_id).counted_to is None:
             return []  # If the cutoff reached it during the read, it would overtake the earlier logs of the chain.
         segments = self._logs[log_id].segments(first_seq, first_seq + _READ_ENTRIES - 1)
-        read = partial(_read_segments, self._author(log_id), log_id, segments)
+        read = partial(read_segments, self._author(log_id), log_id, segments)
         stored = await self._host.read_store(log_id, read) if segments else []
         if len(segments) == 1 and self._is_trusted(log_id, (last := stored[-1][0]).seq, last.id):
             return stored  # The ancestors of a trusted entry are trusted.

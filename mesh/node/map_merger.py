@@ -2,22 +2,16 @@
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from contextlib import closing
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
 
 import trio
 
 from mesh.core.kinds import MAP_KIND
-from mesh.node.backlog import Backlog
-from mesh.node.events import Event
-from mesh.node.feed import Feed, find_lost_logs
 from mesh.node.host import IndexHost
 from mesh.node.map_store import MAPS_FILE, Contents, MapStore
 from mesh.node.map_writes import Version, decode_write, encode_write
-
-_COMMIT_EVENTS: Final = 1024
+from mesh.node.merger import Merger
 
 
 @dataclass(slots=True, eq=False)
@@ -33,16 +27,11 @@ class PendingWrite:
     """Valid once it has ended."""
 
 
-class MapMerger:
+class MapMerger(Merger[MapStore]):
     """Does nothing until the first map is opened. From then on, one feed serves all maps."""
 
     def __init__(self, host: IndexHost) -> None:
-        self._host, self.author = host, host.certificate.name
-        self._merging = trio.Lock()
-        self._started: tuple[MapStore, Feed] | None = None
-        self._index_version = -1
-        """The maps reflect the logs as of this version, or a later one."""
-        self._unsaved: list[Event] = []
+        super().__init__(host)
         self._listeners: dict[str, Callable[[Contents], None]] = {}
         self._updates = Counter[str]()
         self._waiting = trio.lowlevel.ParkingLot()
@@ -52,47 +41,13 @@ class MapMerger:
         async with self._merging:
             store = await self._start_once()
             if name not in self._listeners:
-                first_update = await trio.to_thread.run_sync(self._load, store, name, listener)
+                contents = await trio.to_thread.run_sync(store.load, name)
                 self._listeners[name] = listener
-                self._notify(name, first_update)
+                self._notify(name, partial(listener, contents))
         await self.catch_up()
-
-    def _load(self, store: MapStore, name: str, listener: Callable[[Contents], None]) -> Callable[[], None]:
-        """Read a map, in a worker thread. Return the call that delivers it."""
-        return partial(listener, store.load(name))
-
-    async def start(self) -> MapStore:
-        """Merge the stored entries, and follow later ones, without opening a map."""
-        async with self._merging:
-            store = await self._start_once()
-        await self.catch_up()
-        return store
-
-    async def names(self) -> list[str]:
-        store = await self.start()
-        async with self._merging:
-            return await trio.to_thread.run_sync(store.names)
-
-    async def _start_once(self) -> MapStore:
-        if self._started is None:
-            store = await self._open_store()
-            self._host.tasks.start_soon(self._follow, store)
-            self._started = store, Feed(self._host, store.cursor, ordered=False)
-        return self._started[0]
 
     def _create_store(self) -> MapStore:
         return MapStore(self._host.identity.directory / MAPS_FILE)
-
-    async def _open_store(self) -> MapStore:
-        """A restore or a power cut can leave the file ahead of the logs, with values that no peer will ever have."""
-        store = await trio.to_thread.run_sync(self._create_store)
-        try:
-            if await find_lost_logs(self._host, store.cursor):
-                await trio.to_thread.run_sync(store.reset)
-        except BaseException:
-            store.close()
-            raise
-        return store
 
     async def write(
         self, write: PendingWrite, seen: PendingWrite | Sequence[Version], on_end: Callable[[bool], None]
@@ -142,44 +97,11 @@ class MapMerger:
         while self._updates[name] <= received:
             await self._waiting.park()
 
-    @trio.lowlevel.enable_ki_protection
-    async def _follow(self, store: MapStore) -> None:
-        with closing(store):
-            while True:
-                await self.catch_up()
-                if self._is_up_to_date():
-                    await self._host.followers.park()
-
-    def _is_up_to_date(self) -> bool:
-        return self._index_version == self._host.index.version
-
-    async def catch_up(self) -> None:
-        """Merge the entries that are stored now. This ends even while others keep arriving."""
-        if self._started is None:
-            return
-        (store, feed), index = self._started, self._host.index
-        wanted = index.version
-        async with self._merging:
-            if self._index_version >= wanted:
-                return
-            version, backlog = index.version, Backlog(self._host, store.cursor, since_version=self._index_version)
-            while await feed.prepare():
-                self._unsaved += iter(feed.take, None)
-                if len(self._unsaved) >= _COMMIT_EVENTS:
-                    await self._save(store)
-                if backlog.is_read() and not await feed.prepare(with_entries=False):
-                    break
-            await self._save(store)
-            self._index_version = version
-
-    async def _save(self, store: MapStore) -> None:
-        if self._unsaved:
-            changed, self._unsaved = await trio.to_thread.run_sync(store.apply, self._unsaved), []
-            self._announce(changed)
-
-    def _announce(self, changed: dict[str, Contents]) -> None:
-        for name in changed.keys() & self._listeners:
-            self._notify(name, partial(self._listeners[name], changed[name]))
+    async def _merge(self, store: MapStore) -> None:
+        if self._unmerged:
+            changed, self._unmerged = await trio.to_thread.run_sync(store.apply, self._unmerged), []
+            for name in changed.keys() & self._listeners:
+                self._notify(name, partial(self._listeners[name], changed[name]))
 
     def _notify(self, name: str, update: Callable[[], None]) -> None:
         self._host.calls.notify(update)

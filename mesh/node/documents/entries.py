@@ -65,6 +65,14 @@ def decode_part(entry: Entry) -> Part:
     return Part(document, earlier, reader.take(reader.remaining()))
 
 
+def document_of(entry: Entry) -> str | None:
+    """Return the name of the document to which an entry belongs, if any."""
+    try:
+        return decode_part(entry).document
+    except ValueError:
+        return None
+
+
 def decode_edit(last: Entry, data: bytes) -> list[Change]:
     """Decode the joined parts of an edit. No member can write as the actor of another."""
     if last.kind == RECIPE_KIND:
