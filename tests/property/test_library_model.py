@@ -43,10 +43,14 @@ class Knowledge:
 
 @dataclass
 class Edit:
-    """An edit adds its number to a day's list, to a text and to the tasks, and may finish another task."""
+    """An edit adds its number to a day's list, to a text and to the tasks, and may finish another task.
+
+    It sets up a shift with defaults, and may name itself as its lead.
+    """
 
     seen: set
     finished: int | None
+    leads: bool
     entries: set = field(default_factory=set)
 
 
@@ -152,7 +156,8 @@ class World:
         document = self.documents[name]
         number = next(self.numbers)
         at, seen = (form.version, form.contents) if form else (None, dict(document))
-        edit = Edit(set(numbers_in(seen)), self.random.choice([None, *sorted(seen.get("tasks", []))]))
+        leads = number % 5 == 0
+        edit = Edit(set(numbers_in(seen)), self.random.choice([None, *sorted(seen.get("tasks", []))]), leads)
         day = self.random.choice(KEYS)
 
         async def commit():
@@ -162,6 +167,9 @@ class World:
                 await asyncio.sleep(0)
                 root.setdefault("text", Text()).insert(0, f"{number} ")
                 root.setdefault("tasks", []).append(number)
+                shift = root.setdefault("shift", {"lead": None, "is_open": False})
+                if edit.leads:
+                    shift["lead"] = number
                 if edit.finished is not None:
                     root["tasks"].remove(edit.finished)
 
@@ -366,7 +374,13 @@ class World:
         assert len(document.waiting()) == len(trusted - shown)
         listed = {edit.entry for edit in document.history()}
         assert all(edits[number].entries <= listed for number in shown)
-        assert not document.rejected() and not document.conflicts()
+        assert not document.rejected()
+        leads = {number for number in shown if edits[number].leads}
+        leads = leads.difference(*(edits[number].seen for number in leads))
+        conflicts = document.conflicts()
+        found = [document.get("shift", {}).get("lead"), *conflicts.pop(("shift", "lead"), [])]
+        assert sorted(found) == (sorted(leads) or [None]), "a default hides a lead, or is a conflict"
+        assert not conflicts
 
     async def converge(self):
         others = [name for name in self.nodes if name != FORWARDER]

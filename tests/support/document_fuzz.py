@@ -16,7 +16,7 @@ from automerge import core
 
 from mesh.core.binary_reader import Reader
 from mesh.core.kinds import DOCUMENT_KIND
-from mesh.node import Entry, Text
+from mesh.node import Entry, Text, Whole
 from mesh.node.documents import snapshot
 from mesh.node.documents.changes import _wrap
 from mesh.node.documents.columns import (
@@ -27,9 +27,8 @@ from mesh.node.documents.columns import (
     encode_list,
     encode_number,
 )
-from mesh.node.documents.drafts import ListDraft, MapDraft, TextDraft, Transaction
+from mesh.node.documents.drafts import ListDraft, MapDraft, TextDraft, Transaction, export
 from mesh.node.documents.history import History
-from mesh.node.documents.values import find_conflicts
 
 VALUES = [None, True, -300, 1.5, b"x", "", "wörd", [], [1, 1, {}], {}, {"a": ["x"]}, Text(""), Text("a😀bcd")]
 _CLOCK = count(1)
@@ -132,6 +131,9 @@ def edit_randomly(rng, draft):
     key = rng.randint(0, len(draft)) if is_list else rng.choice(["", "a", "b"])
     if is_list and (key == len(draft) or rng.random() < 0.3):
         draft.insert(key, rng.choice(VALUES))
+    elif not is_list and key not in draft and rng.random() < 0.4:
+        default = rng.choice([*VALUES, {"a": None, "b": []}])
+        draft.setdefault(key, rng.choice([default, Whole(default)]))
     elif (not is_list and key not in draft) or rng.random() < 0.1:
         draft[key] = rng.choice(VALUES)
     elif isinstance(draft[key], MapDraft | ListDraft | TextDraft) and rng.random() < 0.95:
@@ -142,14 +144,20 @@ def edit_randomly(rng, draft):
         draft[key] = rng.choice(VALUES)
 
 
+def contents_of(history, heads=None):
+    return history.contents(heads=heads).extract(core.ObjType.Map, core.ROOT)
+
+
 def state_of(history):
-    contents = repr(core.extract(history.automerge))
+    contents = repr(contents_of(history))
+    assert repr(contents_of(history, history.automerge.get_heads())) == contents, "a cached listing is outdated"
+    assert repr(core.extract(core.Document.load(export(history)))) == contents
     saved = core.Document.load(history.automerge.save())
-    assert repr(core.extract(saved)) == contents
+    assert repr(core.extract(saved)) == repr(core.extract(history.automerge))
     assert {change.hash for change in saved.get_changes([])} == history.graph.applied.keys()
     assert not history._unreadable
     assert history.omits_edits() == bool(history.waiting() or history.rejected())
-    conflicts = list(find_conflicts(history.automerge, history.graph, core.ROOT, ()))
+    conflicts = list(history.contents().conflicts())
     lists = history.waiting(), history.rejected(), history.to_review(), history.edits()
     trust = {digest: history.index.is_trusted(digest) for digest in history.index.changes}
     return contents, repr(conflicts), saved.get_heads(), *lists, trust, describe_graph(history.graph)
@@ -216,6 +224,7 @@ def run(rng, directory):
             member = members[index] = snapshot.restore(path, member._author, stored, member.index.trusted)
             assert member.cached_changes == len(member.graph.applied)
         deliver(member, *rng.sample(entries, rng.choice([0, len(entries) // 2, len(entries)])))
+        assert repr(contents_of(member)) == repr(contents_of(member, member.automerge.get_heads()))
         is_faulty = rng.random() < 0.3
         if is_faulty:
             member = deliver(History("faulty"), *entries)

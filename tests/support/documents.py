@@ -52,4 +52,4 @@ async def exchange(mesh, *nodes):
 
 def confirming_like_a_release():
     """Store the assignment of a conflict's winner as 0.6 and other Automerge programs do: by deleting its rivals."""
-    return patch.object(Transaction, "_confirms_winner", return_value=False)
+    return patch.object(Transaction, "_confirm_winner")

@@ -9,28 +9,30 @@ from contextlib import nullcontext
 from itertools import count
 from unittest.mock import patch
 
-from automerge import core
-
 from mesh.node import Text, Whole
+from mesh.node.documents.changes import decode_message
 from mesh.node.documents.drafts import ListDraft, MapDraft, TextDraft
 from mesh.node.documents.history import History
+from mesh.node.documents.operations import Operations
 from mesh.node.documents.undo import write_undo
-from mesh.node.documents.undo_plan import plan_undo
-from mesh.node.documents.values import extract, find_conflicts
-from tests.support.document_fuzz import deliver, edit, entry_of, replay, state_of
+from mesh.node.documents.undo_plan import decode_originals, plan_undo
+from tests.support.document_fuzz import contents_of, deliver, edit, entry_of, replay, state_of
 from tests.support.documents import confirming_like_a_release
 
 KEYS = "ab"
 SCALARS = ["red", "green"]
-CONTAINERS = [{}, {"a": "red"}, {"a": {"b": "green"}}, [], ["red", {"a": "red"}], Whole(["green"]), Text("xy")]
-
-
-def contents_of(history):
-    return extract(history.automerge, core.ObjType.Map, core.ROOT)
+CONTAINERS = [{}, {"a": "red"}, {"a": {"b": "green"}}, [], ["red", {"a": "red"}], Whole(["green"]), Text("xyzé🎪")]
 
 
 def conflicts_of(history):
-    return dict(find_conflicts(history.automerge, history.graph, core.ROOT, ()))
+    return dict(history.contents().conflicts())
+
+
+def result_of(history, undo):
+    """Return the contents after an undo, and the originals of its copies."""
+    after = deliver(history.fork(), entry_of(history._author, undo.raw))
+    pairs = decode_originals(after.graph.applied[undo.hash], decode_message(undo))
+    return contents_of(after), sorted(original for _, original in pairs)
 
 
 def fields_of(contents, path=()):
@@ -48,7 +50,7 @@ def edit_randomly(rng, draft):
     """Make one change, and return the keys that lead to it, or to its list or text."""
     if isinstance(draft, TextDraft):
         start = rng.randint(0, len(draft))
-        draft[start : start + rng.randrange(2)] = rng.choice(["", "x", "y"])
+        draft[start : start + rng.randrange(2)] = rng.choice(["", "x", "y", "abc"])
         return ()
     is_list = isinstance(draft, ListDraft)
     key = rng.randint(0, len(draft)) if is_list else rng.choice(KEYS)
@@ -57,7 +59,8 @@ def edit_randomly(rng, draft):
     if is_list and key == len(draft):
         draft.insert(rng.randint(0, key), value)
     elif not is_list and key not in draft:
-        draft[key] = rng.choice([value, *CONTAINERS[:3]])
+        write = draft.setdefault if rng.random() < 0.4 else draft.__setitem__
+        write(key, rng.choice([value, *CONTAINERS[:3]]))
     elif isinstance(draft[key], MapDraft | ListDraft | TextDraft) and rng.random() < 0.85:
         within = edit_randomly(rng, draft[key])
     elif rng.random() < 0.2:
@@ -103,7 +106,11 @@ class Team:
         if entry not in member.index.entries_of(member.graph.applied) or not (plan := plan_undo(member, [entry])).edits:
             return {}
         before = fields_of(contents_of(member))
-        change, displaced = write_undo(member.at(member.automerge.get_heads()), plan)
+        change, displaced = write_undo(member.branch(), plan)
+        with patch.object(Operations, "find_continuations", return_value=set()):
+            by_character, also_displaced = write_undo(member.branch(), plan)
+        assert also_displaced == displaced
+        assert result_of(member, by_character) == result_of(member, change), "passages changed the undo"
         undo = entry_of(member._author, change.raw)
         after = fields_of(contents_of(deliver(member, undo)))
         touched = self.touched[entry]

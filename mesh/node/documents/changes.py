@@ -1,6 +1,5 @@
 """Decodes Automerge changes strictly, because the binding misreads malformed ones, or panics. No I/O."""
 
-import struct
 from collections.abc import Iterator
 from enum import IntEnum
 from functools import lru_cache
@@ -122,7 +121,7 @@ def decode_operations(change: Change) -> Iterator[Operation]:
         used.add(actors[actor])
         return counter, actors[actor]
 
-    encoded, values = _split_columns(change)
+    encoded, values = split_columns(change)
     columns = _decode_columns(encoded)
     replaced = map(identify, columns[Column.PREDECESSOR_ACTOR], columns[Column.PREDECESSOR_COUNTER], strict=False)
     is_in_mark = False
@@ -151,11 +150,11 @@ def decode_operations(change: Change) -> Iterator[Operation]:
 @lru_cache(128)  # An edit is counted when it is encoded, merged and received.
 def count_rows(change: Change) -> int:
     """Return the length of a change's longest column, without expanding it."""
-    encoded, _ = _split_columns(change)
+    encoded, _ = split_columns(change)
     return max((sum(length for _, length in read_runs(column, data)) for column, data in encoded.items()), default=0)
 
 
-def _split_columns(change: Change) -> tuple[dict[Column, bytes], Reader]:
+def split_columns(change: Change) -> tuple[dict[Column, bytes], Reader]:
     """Return the encoded columns, and the bytes of the values."""
     reader = Reader(change.raw, change.columns_at)
     sizes = [(Column(reader.number()), reader.number()) for _ in range(reader.number())]
@@ -188,24 +187,6 @@ def _check_value(value_type: int, value: bytes) -> None:
             require(number in valid and not reader.remaining(), "a number or date is out of range")
         case _:
             require(value_type == ValueType.BYTES, "counters and unknown types are not supported")
-
-
-def decode_values(change: Change) -> Iterator[Any]:
-    """Yield the scalar of each operation of a valid change, or None. Another program's timestamp becomes an int."""
-    encoded, values = _split_columns(change)
-    for value_type in decode_column(Column.VALUE_TYPE, encoded[Column.VALUE_TYPE]):
-        value = values.take(value_type >> 4)
-        match kind := value_type & 15:
-            case ValueType.STRING:
-                yield value.decode()
-            case ValueType.FALSE | ValueType.TRUE:
-                yield kind == ValueType.TRUE
-            case ValueType.FLOAT:
-                yield struct.unpack("<d", value)[0]
-            case ValueType.UNSIGNED | ValueType.INTEGER | ValueType.TIMESTAMP:
-                yield Reader(value).number(signed=kind != ValueType.UNSIGNED)
-            case _:
-                yield value if kind == ValueType.BYTES else None
 
 
 def decode_message(change: Change) -> str:

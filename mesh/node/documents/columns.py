@@ -79,11 +79,22 @@ def read_runs(column: Column, data: bytes) -> Iterator[tuple[Any, int]]:
 
 def decode_column(column: Column, data: bytes) -> list[Any]:
     """Expand a column's runs. Automerge rebuilds changes to check their hashes, so only its own encoding is valid."""
+    rows = _repeat_runs(column, data)
+    require(encode_column(column, rows) == data, "a column's encoding is not canonical")
+    return _add_up(rows) if column & 7 == _DELTA else rows
+
+
+def expand_column(column: Column, data: bytes) -> list[Any]:
+    """Like `decode_column`, for data that it has accepted before."""
+    rows = _repeat_runs(column, data)
+    return _add_up(rows) if column & 7 == _DELTA else rows
+
+
+def _repeat_runs(column: Column, data: bytes) -> list[Any]:
     rows = []
     for value, length in read_runs(column, data):
         rows += [value] * length
-    require(encode_column(column, rows) == data, "a column's encoding is not canonical")
-    return _add_up(rows) if column & 7 == _DELTA else rows
+    return rows
 
 
 def _add_up(deltas: Sequence[int | None]) -> list[int | None]:

@@ -1,7 +1,7 @@
 """A replicated document, as the application sees it. It changes only in the application's thread."""
 
 from collections.abc import AsyncIterator, Callable, ItemsView, Iterable, Iterator, Mapping, MutableMapping, ValuesView
-from contextlib import asynccontextmanager, closing, suppress
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
 from functools import partial
 from typing import Any, Final, NoReturn
 
@@ -13,7 +13,8 @@ from mesh.core.kinds import DOCUMENT_KIND
 from mesh.node.calls import Calls
 from mesh.node.documents import snapshot
 from mesh.node.documents.changes import Change
-from mesh.node.documents.drafts import MapDraft, Transaction
+from mesh.node.documents.contents import Contents
+from mesh.node.documents.drafts import MapDraft, Transaction, export
 from mesh.node.documents.entries import encode_edit
 from mesh.node.documents.history import History
 from mesh.node.documents.locks import EditLock
@@ -21,7 +22,6 @@ from mesh.node.documents.merger import DocumentMerger
 from mesh.node.documents.subscribers import Subscribers
 from mesh.node.documents.undo import write_undo
 from mesh.node.documents.undo_plan import plan_undo
-from mesh.node.documents.values import extract, find_conflicts
 from mesh.node.documents.versions import Edit, encode_version, resolve_version
 from mesh.node.events import Entry
 
@@ -62,6 +62,8 @@ class Document(Mapping[str, Any]):
         self._queued_bytes = 0
         self._merging: trio.Event | None = None
         """Exists while a worker thread prepares the next history. The current one is read-only until then."""
+        self._is_paused = False
+        """True while a worker thread writes an undo, for which it reads the current history."""
         self._reported = (False, False)
         self._subscribers = Subscribers(calls)
         self._on_change = on_change
@@ -72,10 +74,15 @@ class Document(Mapping[str, Any]):
     def _source(self) -> Any:
         return self._transaction.reader if self._transaction else self._history.automerge
 
+    @property
+    def _contents(self) -> Contents:
+        return self._transaction.contents if self._transaction else self._history.contents()
+
     def __getitem__(self, key: str) -> Any:
         if key not in self:
             raise KeyError(key)
-        return extract(self._source, *self._source.get(ROOT, key))
+        contents = self._contents
+        return contents.extract(*contents.get(ROOT, key))
 
     def __setitem__(self, key: str, value: object = None) -> NoReturn:
         raise TypeError("change a document within `async with document.edit() as root`")
@@ -164,10 +171,21 @@ class Document(Mapping[str, Any]):
             if not plan.edits:
                 return {}
             version = self.version
-            past = await self._replay(self._history.automerge.get_heads())
-            change, displaced = await self._calls.run(trio.to_thread.run_sync, write_undo, past, plan)
-            await self._store(version, past, [change])
+            branch = self._history.branch()
+            self._continue_spare_actor(branch)
+            with self._merging_paused():
+                change, displaced = await self._calls.run(trio.to_thread.run_sync, write_undo, branch, plan)
+            await self._store(version, [change])
             return displaced
+
+    @contextmanager
+    def _merging_paused(self) -> Iterator[None]:
+        self._is_paused = True
+        try:
+            yield
+        finally:
+            self._is_paused = False
+            self._merge()
 
     @asynccontextmanager
     async def _exclusively(self) -> AsyncIterator[None]:
@@ -207,22 +225,25 @@ class Document(Mapping[str, Any]):
     async def _edit_version(self, version: str) -> AsyncIterator[Transaction]:
         """Edit a separate history. This document then receives the entries as it would another member's."""
         past = await self._replay(resolve_version(self._name, version, self._history))
-        for actor, last_change in self._spare_actors.items():
-            if last_change in past.graph.applied:
-                past.automerge.set_actor(actor)
-                break
+        self._continue_spare_actor(past)
         with closing(Transaction(past)) as transaction:
             yield transaction
             transaction.commit()
         if not past.pending:
             return
-        await self._store(version, past, past.pending)
-
-    async def _store(self, version: str, past: History, changes: list[Change]) -> None:
-        """Check the edit that a separate history has added to a version, and append it as these changes."""
-        bodies = encode_edit(self._name, changes)
         await self._calls.run(trio.to_thread.run_sync, past.merge)
         past.check_pending()
+        await self._store(version, past.pending)
+
+    def _continue_spare_actor(self, separate: History) -> None:
+        for actor, last_change in self._spare_actors.items():
+            if last_change in separate.graph.applied:
+                separate.automerge.set_actor(actor)
+                return
+
+    async def _store(self, version: str, changes: list[Change]) -> None:
+        """Append the edit that a separate history has added to a version."""
+        bodies = encode_edit(self._name, changes)
         await self._catch_up()
         resolve_version(self._name, version, self._history)  # A revocation may have arrived meanwhile.
         # Recorded first, because a cancelled call may still have stored the edit.
@@ -257,7 +278,8 @@ class Document(Mapping[str, Any]):
         Assigning a value to the key resolves them. Deleted list items have the index None, and stay until the
         whole list is assigned. This reads the whole document.
         """
-        return dict(find_conflicts(self._flush(), self._history.graph, ROOT, ()))
+        self._flush()
+        return dict(self._contents.conflicts())
 
     def to_review(self) -> list[Entry]:
         """Return the untrusted edits that stay because trusted ones depend on them, each as its last entry."""
@@ -289,12 +311,15 @@ class Document(Mapping[str, Any]):
         else:
             heads = resolve_version(self._name, entry, self._history)
         if all(head in self._history.graph.applied for head in heads):
-            return dict(extract(self._source, ObjType.Map, ROOT, heads))
-        return dict(extract((await self._replay(heads)).automerge, ObjType.Map, ROOT))
+            contents = self._history.contents(self._source, heads)
+        else:
+            contents = (await self._replay(heads)).contents()
+        return dict(contents.extract(ObjType.Map, ROOT))
 
     def save(self) -> bytes:
         """Export the document and its history in Automerge's format, which its other implementations can load."""
-        return self._flush().save()
+        self._flush()
+        return export(self._history)
 
     def _flush(self) -> core.Document:
         if self._transaction:
@@ -332,7 +357,7 @@ class Document(Mapping[str, Any]):
 
     def _merge(self) -> None:
         """Apply the queued updates. Long work goes to a thread, because links time out if the event loop stalls."""
-        if self._transaction or self._merging is not None:
+        if self._transaction or self._is_paused or self._merging is not None:
             return
         try:
             self._merge_queued()

@@ -2,16 +2,18 @@
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, MutableMapping, MutableSequence
+from contextlib import closing
 from typing import Any, Final, NoReturn, Self
 
-from automerge.core import ROOT, ObjType
+from automerge.core import ROOT, ObjType, ScalarType
 
 from mesh.node.documents.changes import INTEGERS, Action, OperationId, decode_change
 from mesh.node.documents.columns import require
+from mesh.node.documents.contents import Contents
 from mesh.node.documents.diff import diff
 from mesh.node.documents.graph import DEPTH_MAX
 from mesh.node.documents.history import History
-from mesh.node.documents.values import Text, Whole, extract, operation_id, scalar_type
+from mesh.node.documents.values import Text, Whole, operation_id, scalar_type
 
 _SHARED_RECORDS_MAX: Final = 100
 """A larger top-level assignment is an import. Each shared container is an actor, and slows down every later edit."""
@@ -34,6 +36,10 @@ class Transaction:
         if self._has_ended:
             raise RuntimeError("this edit has ended; read the document itself, or start another edit")
         return self._history.automerge if self._binding is None else self._binding
+
+    @property
+    def contents(self) -> Contents:
+        return self._history.contents(None if self.reader is self._history.automerge else self._binding)
 
     @property
     def writer(self) -> Any:
@@ -74,12 +80,22 @@ class Transaction:
         return ListDraft(self, handle) if value == ObjType.List else MapDraft(self, handle)
 
     def write(
-        self, parent: bytes, key: str | int, value: Any, *, insert: bool = False, share_records: bool = False
+        self,
+        parent: bytes,
+        key: str | int,
+        value: Any,
+        *,
+        insert: bool = False,
+        share_records: bool = False,
+        is_default: bool = False,
     ) -> None:
         """Store a value that `_copy` has checked."""
         share = True
         while isinstance(value, Whole):  # Whatever a private container contains is private too.
             value, share = value.value, False
+        is_shareable = share and isinstance(value, (dict, list, Text))
+        if is_default and not is_shareable and operation_id(parent) not in self._private:
+            self.writer.put(parent, key, ScalarType.Uint, _count_operations(value))  # See the module `defaults`.
         match value:
             case Text():
                 handle = self._create(parent, key, ObjType.Text, Action.MAKE_TEXT, insert=insert, share=share)
@@ -91,22 +107,35 @@ class Transaction:
                 share = share and (share_records or parent == ROOT or not _is_record(value))
                 handle = self._create(parent, key, ObjType.Map, Action.MAKE_MAP, insert=insert, share=share)
                 for name, item in value.items():
-                    self.write(handle, name, item, share_records=share_records)
+                    # Edits that were waiting for a shared container may have filled it already.
+                    if not (is_default and self.reader.get(handle, name)):
+                        self.write(handle, name, item, share_records=share_records, is_default=is_default)
+            case _ if insert:
+                self.writer.insert(parent, key, scalar_type(value), value)
             case _:
-                if not insert and self._confirms_winner(parent, key, value):
-                    # Automerge would only delete the rivals, so a concurrent change would erase this without a trace.
-                    self.write(parent, key, False if value is None else None)
-                store = self.writer.insert if insert else self.writer.put
-                store(parent, key, scalar_type(value), value)
+                self._put(parent, key, value)
 
-    def _confirms_winner(self, parent: bytes, key: str | int, scalar: Any) -> bool:
-        """Return True if the key or item already shows this scalar, and hides other values."""
-        shown = self.reader.get(parent, key)
-        if not shown or shown[0] != (scalar_type(scalar), scalar):
-            return False
-        by_key = self._history.graph.versions.get(operation_id(parent), {})
-        candidates = [by_key.get(key, {})] if isinstance(key, str) else by_key.values()
-        return any(len(versions) > 1 and operation_id(shown[1]) in versions for versions in candidates)
+    def _put(self, parent: bytes, key: str | int, scalar: Any) -> None:
+        greatest = self.reader.get(parent, key)
+        shown = greatest and self.contents.get(parent, key)
+        if _is_scalar(shown, scalar):
+            if not self._has_conflict(parent, key, operation_id(shown[1])):
+                return
+            self._confirm_winner(parent, key, scalar)
+        elif _is_scalar(greatest, scalar):  # Automerge would keep that default, and only delete the real value.
+            self.writer.delete(parent, key)
+        self.writer.put(parent, key, scalar_type(scalar), scalar)
+
+    def _has_conflict(self, parent: bytes, key: str | int, shown: OperationId) -> bool:
+        container = operation_id(parent)
+        by_key = self._history.graph.versions.get(container, {})
+        if isinstance(key, str):
+            return shown in by_key.get(key, ()) and bool(self.contents.hidden_values(container, key, shown))
+        return any(len(versions) > 1 and shown in versions for versions in by_key.values())
+
+    def _confirm_winner(self, parent: bytes, key: str | int, scalar: Any) -> None:
+        """Write another scalar first. Automerge would only delete the rivals, which a concurrent change can erase."""
+        self._put(parent, key, False if scalar is None else None)
 
     def _create(
         self, parent: bytes, key: str | int, kind: ObjType, action: Action, *, insert: bool, share: bool
@@ -123,6 +152,32 @@ class Transaction:
         handle = create(parent, key, kind)
         self._private.add(operation_id(handle))
         return handle
+
+
+def export(history: History) -> bytes:
+    """Save a document for other programs. They know nothing of defaults, so replace those that they would show."""
+    branch = history.branch()
+    contents = history.contents()
+    with closing(Transaction(branch)) as transaction:
+        for parent, key in contents.outranked_keys():
+            transaction.writer.delete(parent, key)
+            transaction.write(parent, key, Whole(contents.extract(*contents.get(parent, key))))
+        transaction.commit()
+    return branch.automerge.save()
+
+
+def _is_scalar(found: Any, scalar: Any) -> bool:
+    return bool(found and found[0] == (scalar_type(scalar), scalar))
+
+
+def _count_operations(value: Any) -> int:
+    match value:
+        case Whole():
+            return _count_operations(value.value)
+        case dict() | list():
+            return 1 + sum(map(_count_operations, value.values() if isinstance(value, dict) else value))
+        case _:
+            return 1 + len(value) if isinstance(value, Text) else 1
 
 
 def _is_record(value: dict[str, Any]) -> bool:
@@ -172,7 +227,7 @@ class _Draft:  # noqa: PLW1641  It is mutable.
 
     def copy(self) -> Any:
         """Return the contents as plain values, which stay valid after the edit."""
-        return extract(self._reader, self._reader.object_type(self._handle), self._handle)
+        return self._transaction.contents.extract(self._reader.object_type(self._handle), self._handle)
 
     def __deepcopy__(self, memo: object) -> Any:
         return self.copy()
@@ -190,7 +245,7 @@ class _Draft:  # noqa: PLW1641  It is mutable.
         return transaction is self._transaction and operation_id(handle) == operation_id(self._handle)
 
     def _assign(self, key: str | int, value: Any) -> None:
-        current = self._reader.get(self._handle, key)
+        current = self._transaction.contents.get(self._handle, key)
         if current and isinstance(value, _Draft) and value.is_view_of(self._transaction, current[1]):
             return  # `+=` assigns what it has just edited in place.
         if current and current[0] == ObjType.Text and type(value) is str:
@@ -218,7 +273,7 @@ def _detach(value: Any) -> Any:
 
 class MapDraft(_Draft, MutableMapping[str, Any]):
     def __getitem__(self, key: str) -> Any:
-        if (found := self._reader.get(self._handle, _check_key(key))) is None:
+        if (found := self._transaction.contents.get(self._handle, _check_key(key))) is None:
             raise KeyError(key)
         return self._transaction.view(*found)
 
@@ -241,7 +296,7 @@ class MapDraft(_Draft, MutableMapping[str, Any]):
     def setdefault(self, key: str, default: Any = None) -> Any:
         """Return the document's value, because edits to `default` itself would be lost."""
         if key not in self:
-            self._transaction.write(self._handle, key, _copy(default), share_records=True)
+            self._transaction.write(self._handle, key, _copy(default), share_records=True, is_default=True)
         return self[key]
 
     def pop(self, key: str, *default: Any) -> Any:

@@ -93,8 +93,15 @@ class ChangeGraph:
 
         `validated` is its record in an earlier graph, if any, which saves decoding its operations.
         """
+        added = self.check(change, validated)
+        self._insert(added)
+        self.record_versions(added)
+        return added
+
+    def check(self, change: Change, validated: AppliedChange | None = None) -> AppliedChange:
+        """Return what `add` would record, or raise ValueError."""
         added = self._place(change, [])
-        own = self._by_actor[change.actor]
+        own = self._by_actor.get(change.actor, [])
         require(change.seq == len(own) + 1 and all(map(added.has_seen, own[-1:])), "the sequence number is wrong")
         start_op = max((self.applied[parent].next_op for parent in change.dependencies), default=1)
         require(change.start_op == start_op, "the counter is wrong")
@@ -105,8 +112,6 @@ class ChangeGraph:
             for operation in decode_operations(change):
                 slot = self._check(operation, added)
                 added.slots.append(distinct.setdefault(slot, slot))
-        self._insert(added)
-        self.record_versions(added)
         return added
 
     def restore(self, change: Change, slots: list[Slot], root_keys: tuple[str, ...]) -> None:
@@ -161,6 +166,11 @@ class ChangeGraph:
             if not any(head.has_seen(applied) for head in heads):
                 heads.append(applied)
         return sorted(head.change.hash for head in heads)
+
+    def has_operation(self, operation: OperationId) -> bool:
+        """For an operation that the binding has, return False if it belongs to a change that is still open."""
+        counter, actor = operation
+        return any(counter < latest.next_op for latest in self._by_actor.get(actor, [])[-1:])
 
     def change_of(self, operation: OperationId) -> AppliedChange:
         counter, actor = operation

@@ -15,9 +15,12 @@ from automerge import core
 
 from mesh.node.documents.changes import Change, count_rows
 from mesh.node.documents.columns import encode_bytes, encode_list, require
+from mesh.node.documents.contents import Contents
+from mesh.node.documents.defaults import WriteIndex
 from mesh.node.documents.edit_index import EditIndex
 from mesh.node.documents.entries import new_actor
 from mesh.node.documents.graph import AppliedChange, ChangeGraph
+from mesh.node.documents.listings import Listings, discard_outdated, list_new_maps
 from mesh.node.events import Entry
 
 _QUICK_CHANGES_MAX: Final = 128
@@ -55,7 +58,7 @@ class History:
 
     def _reset(self) -> None:
         self.automerge = core.Document(new_actor(self._author))
-        self.graph = ChangeGraph()
+        self._use_graph(ChangeGraph())
         self._needs_rebuild = False
         self._unmerged: list[Change] = []
         self._wanted: set[bytes] = set()
@@ -68,18 +71,29 @@ class History:
         self.cached_changes = 0
         """How many of the applied changes, from the first, a snapshot has."""
 
+    def _use_graph(self, graph: ChangeGraph) -> None:
+        self.graph = graph
+        self._writes = WriteIndex(graph)
+        self._listings: Listings = {}
+
     @classmethod
     def resume(cls, author: str, index: EditIndex, graph: ChangeGraph, automerge: core.Document) -> History:
         """Continue from a snapshot, whose changes are all applied."""
         history = cls(author)
         history.index = index
-        history.graph = graph
+        history._use_graph(graph)
         history.automerge = automerge
         automerge.set_actor(new_actor(author))  # Peers reject the binding's default.
         history._wanted = set(graph.applied)
         history._claims = {(change.actor, change.seq): digest for digest, change in index.changes.items()}
         history.cached_changes = len(graph.applied)
         return history
+
+    def contents(self, transaction: Any = None, heads: list[bytes] | None = None) -> Contents:
+        """Return a reader of the current state, of an open transaction of the binding, or of applied `heads`."""
+        is_merged = all(change.hash in self.graph.applied for change in self.pending[-1:])
+        listings = self._listings if is_merged and transaction is None and heads is None else {}
+        return Contents(self.automerge if transaction is None else transaction, self._writes, listings, heads)
 
     def receive(self, entries: Iterable[Entry], trust: dict[bytes, bool]) -> None:
         """Add entries, and change the trust in those with the given ids. An entry starts untrusted."""
@@ -134,9 +148,21 @@ class History:
     def fork(self) -> History:
         """Return a copy that another thread can change while this one is read."""
         forked: History = _copy_containers(self)
+        forked._writes = WriteIndex(forked.graph)
         forked.automerge = self.automerge.fork()
         forked.automerge.set_actor(self.automerge.get_actor())
         return forked
+
+    def branch(self) -> History:
+        """Return a history in which to write one change on top of this one, without copying it.
+
+        The two share their graph, so neither may merge until the branch is discarded.
+        """
+        branch = History(self._author)
+        branch._use_graph(self.graph)
+        branch.automerge = self.automerge.fork()
+        branch.automerge.set_actor(new_actor(self._author))
+        return branch
 
     def at(self, heads: Iterable[bytes]) -> History:
         """Return a separate history of these changes and their ancestors, trusted or not, or raise ValueError.
@@ -226,10 +252,14 @@ class History:
                 self._blocked[missing[0]].append(change)
                 continue
             try:
-                self.changed_keys.update(self.graph.add(change, self._validated.get(change.hash)).root_keys)
+                applied = self.graph.add(change, self._validated.get(change.hash))
             except ValueError as error:
                 self._rejected[change.hash] = str(error)
             else:
+                self.changed_keys.update(applied.root_keys)
+                discard_outdated(self._listings, applied)
+                if not self._pinned:  # An old version is read only in part, and only once.
+                    self._listings |= list_new_maps(applied)
                 admitted.append(change)
                 changes += self._blocked.pop(change.hash, ())
         return admitted

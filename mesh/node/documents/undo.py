@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import closing
 from typing import Any
 
-from automerge.core import ROOT
+from automerge.core import ROOT, ObjType
 
 from mesh.node.documents.changes import ORIGIN, Action, Change, OperationId, with_message
 from mesh.node.documents.drafts import MapDraft, TextDraft, Transaction
@@ -19,17 +19,17 @@ from mesh.node.documents.history import History
 from mesh.node.documents.undo_model import Cell, Place, Replay, Value, items_after
 from mesh.node.documents.undo_plan import UndoPlan, encode_undo_message
 from mesh.node.documents.undo_scope import Scope
-from mesh.node.documents.values import Path, Text, Whole, children_of, operation_id
+from mesh.node.documents.values import Path, Text, Whole
 from mesh.shell.system.garbage_collector import collection_paused
 
 
 def write_undo(history: History, plan: UndoPlan) -> tuple[Change, dict[Path, list[Any]]]:
-    """Add the undo to a separate history. Return the change to store, and the values for which there is no room."""
+    """Write the undo in a history's branch. Return the change to store, and the values for which there is no room."""
     scope = Scope(history.graph, plan)
     with collection_paused(), closing(Transaction(history)) as transaction:
-        writer = _Writer(transaction, Replay(history.graph, plan, scope), scope)
+        writer = _Writer(transaction, Replay(history.graph, history.contents().precedence, plan, scope), scope)
         root = MapDraft(transaction, ROOT)
-        writer.repair(root, ROOT, ())
+        writer.repair(root, ObjType.Map, ORIGIN, ())
         transaction.commit()
         if not history.pending:  # Later undos still need the message, and a change cannot be empty.
             unused = "undo"
@@ -39,6 +39,7 @@ def write_undo(history: History, plan: UndoPlan) -> tuple[Change, dict[Path, lis
             del root[unused]
             transaction.commit()
     (change,) = history.pending  # An undo creates no shared container.
+    history.graph.check(change)
     return with_message(change, encode_undo_message(plan.edits, writer.originals)), writer.displaced
 
 
@@ -57,15 +58,15 @@ class _Writer:
         self.displaced: dict[Path, list[Any]] = {}
         self.originals: list[OperationId] = []
 
-    def repair(self, draft: Any, handle: bytes, path: Path) -> None:
+    def repair(self, draft: Any, kind: ObjType, container: OperationId, path: Path) -> None:
         """Repair the scope's keys within a container that is shown."""
-        container = operation_id(handle)
         for key in sorted(self._scope.keys[container]):
             cell = self._replay.cell(container, key)
             self._repair_key(draft, key, cell.place, cell, (*path, key))
-        for step, (_, child) in children_of(self._transaction.reader, handle).items():
-            if operation_id(child) in self._scope.ancestors:
-                self.repair(draft[step], child, (*path, step))
+        children = self._transaction.contents.list_container(kind, container).children
+        for step, (child_kind, child) in sorted(children.items()):
+            if child in self._scope.ancestors:
+                self.repair(draft[step], child_kind, child, (*path, step))
 
     def _choose(self, place: Place, cell: Cell | None, path: Path, *, is_copied: bool = False) -> list[Value]:
         """Return what belongs in a place: nothing, a scalar, or the containers to join, of which the last is the base.
@@ -151,12 +152,12 @@ class _Writer:
             parent[key] = Whole(self._copy(chosen, path, self.originals))
         elif chosen[-1].action is Action.MAKE_MAP:
             draft = parent[key]
-            container = max(cell.current)
+            container = cell.shown_id
             places = dict.fromkeys(self._replay.cells[container], Place()) | self._replay.keys(chosen)
             for name, place in places.items():
                 self._repair_key(draft, name, place, self._replay.cell(container, name), (*path, name))
         elif chosen[-1].is_container:
-            self._repair_sequence(parent[key], chosen, max(cell.current), path)
+            self._repair_sequence(parent[key], chosen, cell.shown_id, path)
 
     def _repair_sequence(self, draft: Any, chosen: list[Value], container: OperationId, path: Path) -> None:
         is_text = isinstance(draft, TextDraft)
@@ -236,5 +237,9 @@ def _shows(cell: Cell, value: Value) -> bool:
 
 def _copy_character(chosen: list[Value], _path: Path, originals: list[OperationId]) -> Any:
     character = chosen[-1]
-    originals += [character.id] * len(character.scalar)
+    counter, actor = character.id
+    if character.length > 1:
+        originals += ((counter + offset, actor) for offset in range(character.length))
+    else:
+        originals += [character.id] * len(character.scalar)
     return character.scalar

@@ -12,8 +12,10 @@ from dataclasses import dataclass, field, replace
 from operator import attrgetter
 from typing import Any, Final
 
-from mesh.node.documents.changes import ORIGIN, Action, Operation, OperationId, decode_operations, decode_values
+from mesh.node.documents.changes import ORIGIN, Action, Operation, OperationId
+from mesh.node.documents.defaults import Precedence
 from mesh.node.documents.graph import AppliedChange, ChangeGraph
+from mesh.node.documents.undo_passages import decode_steps
 from mesh.node.documents.undo_plan import UndoPlan, decode_originals
 from mesh.node.documents.undo_scope import Scope
 
@@ -25,6 +27,7 @@ class Value:
     """What an operation wrote.
 
     Attributes:
+        length: The number of operations, which is 1 except in a passage of a text.
         restored_by: The undos that copied it, unless they are undone.
         hidden_by: The values that had won a conflict against it, when somebody replaced both.
     """
@@ -34,6 +37,8 @@ class Value:
     scalar: Any
     source: AppliedChange
     is_undone: bool
+    is_default: bool
+    length: int
     restored_by: list[AppliedChange]
     hidden_by: list[Value] = field(default_factory=list)
 
@@ -52,6 +57,8 @@ class Value:
     def follows(self, earlier: Value) -> bool:
         """Return True if a kept edit wrote this after `earlier` had reached its author."""
         if self.is_stand_in or self.id <= earlier.id or not self.source.has_seen(earlier.source):
+            return False
+        if self.is_default and not earlier.is_default:  # The key was free only because of a deletion.
             return False
         # An edit that was concurrent with an undo left the copy in the document, and members may rely on it by now.
         return all(self.source.has_seen(undo) or undo.has_seen(self.source) for undo in earlier.restored_by)
@@ -92,12 +99,17 @@ class Cell:
 
     container: OperationId
     place: Place
+    precedence: Precedence
     current: dict[OperationId, Value] = field(default_factory=dict)
     successors: dict[OperationId, Cell] = field(default_factory=dict)
 
     @property
+    def shown_id(self) -> OperationId:
+        return max(self.current, key=self.precedence.rank if len(self.current) > 1 else None)
+
+    @property
     def shown(self) -> Value | None:
-        return self.current[max(self.current)] if self.current else None
+        return self.current[self.shown_id] if self.current else None
 
     @property
     def has_duplicate(self) -> bool:
@@ -122,7 +134,8 @@ class Replay:
         cells: By container, and key or item.
     """
 
-    def __init__(self, graph: ChangeGraph, plan: UndoPlan, scope: Scope) -> None:
+    def __init__(self, graph: ChangeGraph, precedence: Precedence, plan: UndoPlan, scope: Scope) -> None:
+        self._precedence = precedence
         self.places = defaultdict[OperationId, defaultdict[Any, Place]](lambda: defaultdict(Place))
         self.cells = defaultdict[OperationId, dict[Any, Cell]](dict)
         self._values: dict[OperationId, tuple[Value, Place]] = {}
@@ -136,15 +149,15 @@ class Replay:
                 if digest not in plan.undone:
                     restored_by[self._originals[copy]].append(graph.applied[digest])
         written: list[tuple[Operation, Value]] = []
-        for source, counters in scope.select():
-            change = source.change
-            is_undone = change.hash in plan.undone or change.hash in plan.undos
-            operations = zip(decode_operations(change), decode_values(change), strict=True)
-            for counter, (operation, scalar) in enumerate(operations, change.start_op):
-                if counter in counters:
-                    own_id = counter, change.actor
-                    value = Value(own_id, operation.action, scalar, source, is_undone, restored_by.get(own_id, []))
-                    written.append((operation, value))
+        for source, counters, operation, scalar in decode_steps(
+            graph, scope, {*self._originals, *self._originals.values()}
+        ):
+            own_id = counters.start, source.change.actor
+            is_undone = source.change.hash in plan.undone or source.change.hash in plan.undos
+            is_default = isinstance(operation.key, str) and precedence.is_default(own_id)
+            undos = restored_by.get(own_id, [])
+            value = Value(own_id, operation.action, scalar, source, is_undone, is_default, len(counters), undos)
+            written.append((operation, value))
         self._winners = dict(_find_confirmations(written))
         confirmed = {winner for deletion, winner in self._winners.items() if not deletion.is_undone}
         for operation, value in written:
@@ -179,8 +192,9 @@ class Replay:
             yield from items_after(self.places[sequence.id][ORIGIN])
 
     def survivors(self, place: Place) -> list[Value]:
-        """Return the kept values, except for the undone containers that nobody else has written into."""
-        return list(filter(self.is_in_use, place.kept))
+        """Return the kept values, except for outranked defaults and undone containers that nobody else has filled."""
+        in_use = list(filter(self.is_in_use, place.kept))
+        return [value for value in in_use if not value.is_default] or in_use
 
     def is_in_use(self, value: Value) -> bool:
         return not value.is_undone or (value.is_container and any(map(self.survivors, self._children(value))))
@@ -213,7 +227,7 @@ class Replay:
         return self.items([container])
 
     def _add_cell(self, container: OperationId, key: str | OperationId, place: Place) -> Cell:
-        cell = self.cells[container][key] = Cell(container, place)
+        cell = self.cells[container][key] = Cell(container, place, self._precedence)
         place.cells.append(cell)
         return cell
 
@@ -229,7 +243,8 @@ class Replay:
             if cell.current.pop(predecessor, None):
                 affected.add(self._values[predecessor][1])  # A copy's original may be in a joined map.
         winner = self._values[self._winners[value]][0] if value in self._winners else None
-        replaced = [self._values[predecessor][0] for predecessor in operation.predecessors]
+        rank = self._precedence.rank if len(operation.predecessors) > 1 else None
+        replaced = [self._values[predecessor][0] for predecessor in sorted(operation.predecessors, key=rank)]
         for rival in replaced:
             if rival is not (shown := winner or replaced[-1]):
                 rival.hidden_by.append(shown)

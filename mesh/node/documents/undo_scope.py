@@ -45,14 +45,14 @@ class Scope:
                 route.insert(0, self._graph.slot_of(route[0].container))
             yield route
 
-    def select(self) -> Iterator[tuple[AppliedChange, set[int]]]:
+    def select(self) -> Iterator[tuple[AppliedChange, list[int]]]:
         """Yield the changes that wrote within the scope, ancestors first, with the counters of those operations."""
         containers: set[OperationId] = set()
         for applied in self._graph.applied.values():
-            counters = set()
+            counters = []
             for counter, slot in enumerate(applied.slots, applied.change.start_op):
                 if slot.container in containers or slot.key in self.keys.get(slot.container, ()):
-                    counters.add(counter)
+                    counters.append(counter)
                     if slot.is_container:
                         containers.add((counter, applied.change.actor))
             if counters:

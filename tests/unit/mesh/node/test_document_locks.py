@@ -152,7 +152,7 @@ def test_task_that_a_block_awaits_for_a_while_is_reported_and_keeps_its_edit(mes
             document = await notes(a)
             async with document.edit() as root:
                 child = asyncio.create_task(put(a, child=1))
-                with pytest.raises(TimeoutError):
+                with pytest.raises(TimeoutError):  # noqa: PT012
                     async with asyncio.timeout(None) as timeout:
                         monkeypatch.setattr(document._lock, "_report", lambda _: timeout.reschedule(0))
                         await wait(child)

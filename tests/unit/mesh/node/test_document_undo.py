@@ -5,11 +5,13 @@ from operator import setitem
 from random import Random
 
 import pytest
+import trio
 
-from mesh.node import Text, Whole
-from mesh.node.documents import drafts, snapshot, undo_model
+from mesh.node import Text, VersionError, Whole
+from mesh.node.documents import drafts, snapshot, undo_model, undo_passages
 from mesh.node.documents import undo as undo_module
-from mesh.node.documents.changes import decode_values
+from mesh.node.documents.history import History
+from mesh.node.documents.operations import Operations
 from mesh.node.documents.undo_plan import encode_undo_message
 from tests.support.documents import confirming_like_a_release, exchange, merge, mesh, notes, put, under_both_loops
 from tests.support.library_mesh import carry
@@ -434,11 +436,51 @@ async def test_undo_decodes_only_the_changes_that_wrote_where_its_edit_did(mesh,
         await put(a, records=Whole(dict(zip(keys, records, strict=True)) if kind is dict else records))
         entries = [await edit_and_get_entry(a, lambda root, k=k: root["records"][k]["notes"].append("x")) for k in keys]
         decoded = []
-        monkeypatch.setattr(undo_model, "decode_values", lambda change: decoded.append(1) or decode_values(change))
+        monkeypatch.setattr(undo_passages, "Operations", lambda change: decoded.append(1) or Operations(change))
         document = await notes(a)
         await document.undo([entries[7]])
         assert [key for key in keys if not document["records"][key]["notes"]] == [keys[7]]
         assert len(decoded) == 2
+
+
+async def test_undoing_keystrokes_replays_passages_and_rebuilds_nothing(mesh, monkeypatch):
+    async with mesh.open("a") as a:
+        await put(a, body=Text(BODY * 20))
+        entries = [await edit_and_get_entry(a, lambda root, at=at: root["body"].insert(at, "!")) for at in (500, 5)]
+        steps = []
+        record = undo_model.Replay._record
+        monkeypatch.setattr(undo_model.Replay, "_record", lambda *args: steps.append(1) or record(*args))
+        monkeypatch.setattr(History, "at", None)
+        document = await notes(a)
+        for entry in reversed(entries):
+            steps.clear()
+            await document.undo([entry])
+            assert len(steps) < 10
+        assert document["body"] == BODY * 20
+
+
+@pytest.mark.parametrize("is_revoked", [False, True])
+async def test_what_arrives_during_an_undo_is_merged_after_it(mesh, monkeypatch, is_revoked):
+    async with members(mesh, title="old") as (a, b, thief):
+        await put(thief, title="new")
+        await put(b, other=1)
+        await carry(thief, a)
+        document = await notes(a)
+
+        async def interfere():
+            await carry(b, a)
+            if is_revoked:
+                await mesh.authority.revoke("c", a, keep=[])
+            assert document == {"title": "new"}
+
+        def write_slowly(*arguments):
+            trio.from_thread.run(interfere)
+            return undo_module.write_undo(*arguments)
+
+        monkeypatch.setattr("mesh.node.documents.document.write_undo", write_slowly)
+        with pytest.raises(VersionError) if is_revoked else nullcontext():
+            await undo_thief(a)
+        assert document == {"title": "old", "other": 1}
 
 
 async def test_adjacent_items_are_restored_with_one_splice(mesh, monkeypatch):

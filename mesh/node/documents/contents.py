@@ -1,0 +1,145 @@
+"""Reads a document's values and conflicts. No I/O.
+
+The binding's `get` returns a value and its handle. The value is a container's type, or a scalar's type and the scalar.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import Any
+
+from automerge.core import ObjType
+
+from mesh.node.documents.changes import ORIGIN, OperationId
+from mesh.node.documents.defaults import Precedence, WriteIndex
+from mesh.node.documents.listings import Listing, Listings
+from mesh.node.documents.values import Path, Text, handle_of, operation_id
+
+type _Found = tuple[Any, bytes]
+
+
+class Contents:
+    """What a document or transaction of the binding shows, now or at `heads`. Use it for one read only."""
+
+    def __init__(self, source: Any, index: WriteIndex, listings: Listings, heads: list[bytes] | None = None) -> None:
+        self._source = source
+        self._graph = index.graph
+        self._listings = listings
+        self._heads = heads
+        self.precedence = Precedence(index, heads)
+
+    def get(self, handle: bytes, key: str | int) -> Any:
+        """Return what the binding's `get` would, if it knew about defaults. This needs the current state."""
+        found = self._source.get(handle, key)
+        if found and isinstance(key, str) and len(self._graph.versions.get(operation_id(handle), {}).get(key, ())) > 1:
+            return self._prefer_real(handle, key, found)
+        return found
+
+    def _prefer_real(self, handle: bytes, key: str, greatest: _Found) -> _Found:
+        value = operation_id(greatest[1])
+        if not self._graph.has_operation(value):  # An open transaction has replaced all others with it.
+            return greatest
+        chosen = self.precedence.choose(operation_id(handle), key, value)
+        return greatest if chosen == value else self._find(handle, key, chosen) or greatest
+
+    def _find(self, handle: bytes, key: str | OperationId, value: OperationId) -> Any:
+        """Look up a hidden value in the state in which it was written."""
+        heads = [self._graph.change_of(value).change.hash]
+        if isinstance(key, str):
+            return self._source.get(handle, key, heads)
+        return next((item for item in self._source.values(handle, heads) if operation_id(item[1]) == value), None)
+
+    def _children_of(self, kind: ObjType, container: OperationId) -> dict[Any, _Found]:
+        handle = handle_of(container)
+        values = self._source.values(handle, self._heads)
+        if kind == ObjType.List:
+            return dict(enumerate(values))
+        children = dict(zip(self._source.keys(handle, self._heads), values, strict=True))
+        for key in children.keys() & self.precedence.contested_keys(container):
+            children[key] = self._prefer_real(handle, key, children[key])
+        return children
+
+    def list_container(self, kind: ObjType, container: OperationId) -> Listing:
+        if listing := self._listings.get(container):
+            return listing
+        if kind == ObjType.Text:
+            listing = Listing(Text(self._source.text(handle_of(container), self._heads)), {})
+        else:
+            values, children = {}, {}
+            for key, (value, handle) in self._children_of(kind, container).items():
+                if isinstance(value, ObjType):
+                    values[key], children[key] = None, (value, operation_id(handle))
+                else:
+                    values[key] = value[1]
+            listing = Listing(list(values.values()) if kind == ObjType.List else values, children)
+        if not (kind == ObjType.Map and self._has_rival_containers(container)):
+            self._listings[container] = listing
+        return listing
+
+    def _has_rival_containers(self, container: OperationId) -> bool:
+        """An edit within such a container can change its standing, and so what the map shows."""
+        contested = (values for values in self._graph.versions.get(container, {}).values() if len(values) > 1)
+        return any(self._graph.slot_of(value).is_container for values in contested for value in values)
+
+    def extract(self, value: Any, handle: bytes) -> Any:
+        """Copy what `get` has returned."""
+        return self._copy(value, operation_id(handle)) if isinstance(value, ObjType) else value[1]
+
+    def _copy(self, kind: ObjType, container: OperationId) -> Any:
+        values, children = self.list_container(kind, container)
+        if isinstance(values, Text):
+            return values
+        copied = values.copy()
+        for key, child in children.items():
+            copied[key] = self._copy(*child)
+        return copied
+
+    def outranked_keys(self) -> Iterator[tuple[bytes, str]]:
+        """Yield each map and key for which the binding itself shows a default instead of a real value."""
+        for container in self._graph.versions:
+            for key in self.precedence.contested_keys(container):
+                handle = handle_of(container)
+                if (found := self._source.get(handle, key)) and self._prefer_real(handle, key, found) is not found:
+                    yield handle, key
+
+    def conflicts(
+        self, kind: ObjType = ObjType.Map, container: OperationId = ORIGIN, path: Path = ()
+    ) -> Iterator[tuple[Path, list[Any]]]:
+        """Yield the hidden values within a map or list. A deleted list item has the index None."""
+        listing = self.list_container(kind, container)
+        if keys := self._find_suspect_keys(container, listing):
+            visible = {operation_id(child): key for key, (_, child) in self._children_of(kind, container).items()}
+            hidden = defaultdict[Path, list[Any]](list)
+            for key in sorted(keys):
+                shown = next((value for value in self._graph.versions[container][key] if value in visible), None)
+                place = key if isinstance(key, str) else visible.get(shown or ORIGIN)
+                if values := self.hidden_values(container, key, shown):
+                    hidden[*path, place] += values
+            yield from hidden.items()
+        for step, (child_kind, child) in sorted(listing.children.items()):
+            if child_kind != ObjType.Text:
+                yield from self.conflicts(child_kind, child, (*path, step))
+
+    def _find_suspect_keys(self, container: OperationId, listing: Listing) -> list[Any]:
+        """Return the keys or items that may hide a value. A sole value is hidden only if its container was deleted."""
+        by_key = self._graph.versions.get(container, {})
+        if isinstance(listing.values, dict):
+            return [key for key, values in by_key.items() if len(values) > 1 or key not in listing.values]
+        shown = {child for _, child in listing.children.values()}
+        return [key for key, values in by_key.items() if not values.keys() <= shown]
+
+    def hidden_values(self, container: OperationId, key: str | OperationId, shown: OperationId | None) -> list[Any]:
+        """Return a key's or item's conflicts. A default conflicts only with a different default."""
+        handle = handle_of(container)
+        hidden = []
+        defaults = set()
+        if shown and self.precedence.is_default(shown):
+            defaults.add(repr(self.extract(*self._find(handle, key, shown))))  # Unlike `==`, it tells 0 from False.
+        for version in sorted(self._graph.versions[container][key].keys() - {shown}):
+            if found := self._find(handle, key, version):
+                value = self.extract(*found)
+                if not self.precedence.is_default(version):
+                    hidden.append(value)
+                elif defaults and repr(value) not in defaults:
+                    defaults.add(repr(value))
+                    hidden.append(value)
+        return hidden
