@@ -4,14 +4,14 @@ The binding's `get` returns a value and its handle. The value is a container's t
 """
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from automerge.core import ObjType
 
 from mesh.node.documents.changes import ORIGIN, OperationId
 from mesh.node.documents.defaults import Precedence, WriteIndex
-from mesh.node.documents.listings import Listing, Listings
+from mesh.node.documents.listings import ROOT_MAP, Container, Listing, Listings
 from mesh.node.documents.values import Path, Text, handle_of, operation_id
 
 type _Found = tuple[Any, bytes]
@@ -48,49 +48,55 @@ class Contents:
             return self._source.get(handle, key, heads)
         return next((item for item in self._source.values(handle, heads) if operation_id(item[1]) == value), None)
 
-    def _children_of(self, kind: ObjType, container: OperationId) -> dict[Any, _Found]:
-        handle = handle_of(container)
+    def _children_of(self, container: Container, contested: list[str]) -> Iterable[tuple[Any, _Found]]:
+        kind, _, handle = container
         values = self._source.values(handle, self._heads)
         if kind == ObjType.List:
-            return dict(enumerate(values))
-        children = dict(zip(self._source.keys(handle, self._heads), values, strict=True))
-        for key in children.keys() & self.precedence.contested_keys(container):
-            children[key] = self._prefer_real(handle, key, children[key])
-        return children
+            return enumerate(values)
+        children = zip(self._source.keys(handle, self._heads), values, strict=True)
+        if not contested:
+            return children
+        chosen = dict(children)
+        for key in chosen.keys() & contested:
+            chosen[key] = self._prefer_real(handle, key, chosen[key])
+        return chosen.items()
 
-    def list_container(self, kind: ObjType, container: OperationId) -> Listing:
-        if listing := self._listings.get(container):
+    def list_container(self, container: Container) -> Listing:
+        kind, container_id, handle = container
+        if listing := self._listings.get(container_id):
             return listing
         if kind == ObjType.Text:
-            listing = Listing(Text(self._source.text(handle_of(container), self._heads)), {})
-        else:
-            values, children = {}, {}
-            for key, (value, handle) in self._children_of(kind, container).items():
-                if isinstance(value, ObjType):
-                    values[key], children[key] = None, (value, operation_id(handle))
-                else:
-                    values[key] = value[1]
-            listing = Listing(list(values.values()) if kind == ObjType.List else values, children)
-        if not (kind == ObjType.Map and self._has_rival_containers(container)):
-            self._listings[container] = listing
+            listing = self._listings[container_id] = Listing(Text(self._source.text(handle, self._heads)), {})
+            return listing
+        contested = self.precedence.contested_keys(container_id)
+        values: dict[Any, Any] = {}
+        children = {}
+        for key, (value, child) in self._children_of(container, contested):
+            if isinstance(value, ObjType):
+                values[key], children[key] = None, (value, operation_id(child), child)
+            else:
+                values[key] = value[1]
+        listing = Listing(list(values.values()) if kind == ObjType.List else values, children)
+        # An edit within a container can change its standing, and so what a map with a rival for it shows.
+        if not (contested and self._any_has_container(container_id, contested)):
+            self._listings[container_id] = listing
         return listing
 
-    def _has_rival_containers(self, container: OperationId) -> bool:
-        """An edit within such a container can change its standing, and so what the map shows."""
-        contested = (values for values in self._graph.versions.get(container, {}).values() if len(values) > 1)
-        return any(self._graph.slot_of(value).is_container for values in contested for value in values)
+    def _any_has_container(self, container: OperationId, keys: list[str]) -> bool:
+        by_key = self._graph.versions.get(container, {})
+        return any(self._graph.slot_of(value).is_container for key in keys for value in by_key.get(key, ()))
 
     def extract(self, value: Any, handle: bytes) -> Any:
         """Copy what `get` has returned."""
-        return self._copy(value, operation_id(handle)) if isinstance(value, ObjType) else value[1]
+        return self._copy((value, operation_id(handle), handle)) if isinstance(value, ObjType) else value[1]
 
-    def _copy(self, kind: ObjType, container: OperationId) -> Any:
-        values, children = self.list_container(kind, container)
+    def _copy(self, container: Container) -> Any:
+        values, children = self.list_container(container)
         if isinstance(values, Text):
             return values
         copied = values.copy()
         for key, child in children.items():
-            copied[key] = self._copy(*child)
+            copied[key] = self._copy(child)
         return copied
 
     def outranked_keys(self) -> Iterator[tuple[bytes, str]]:
@@ -101,30 +107,30 @@ class Contents:
                 if (found := self._source.get(handle, key)) and self._prefer_real(handle, key, found) is not found:
                     yield handle, key
 
-    def conflicts(
-        self, kind: ObjType = ObjType.Map, container: OperationId = ORIGIN, path: Path = ()
-    ) -> Iterator[tuple[Path, list[Any]]]:
+    def conflicts(self, container: Container = ROOT_MAP, path: Path = ()) -> Iterator[tuple[Path, list[Any]]]:
         """Yield the hidden values within a map or list. A deleted list item has the index None."""
-        listing = self.list_container(kind, container)
-        if keys := self._find_suspect_keys(container, listing):
-            visible = {operation_id(child): key for key, (_, child) in self._children_of(kind, container).items()}
+        _, container_id, _ = container
+        listing = self.list_container(container)
+        if keys := self._find_suspect_keys(container_id, listing):
+            children = self._children_of(container, self.precedence.contested_keys(container_id))
+            visible = {operation_id(child): key for key, (_, child) in children}
             hidden = defaultdict[Path, list[Any]](list)
             for key in sorted(keys):
-                shown = next((value for value in self._graph.versions[container][key] if value in visible), None)
+                shown = next((value for value in self._graph.versions[container_id][key] if value in visible), None)
                 place = key if isinstance(key, str) else visible.get(shown or ORIGIN)
-                if values := self.hidden_values(container, key, shown):
+                if values := self.hidden_values(container_id, key, shown):
                     hidden[*path, place] += values
             yield from hidden.items()
-        for step, (child_kind, child) in sorted(listing.children.items()):
-            if child_kind != ObjType.Text:
-                yield from self.conflicts(child_kind, child, (*path, step))
+        for step, child in sorted(listing.children.items()):
+            if child[0] != ObjType.Text:
+                yield from self.conflicts(child, (*path, step))
 
     def _find_suspect_keys(self, container: OperationId, listing: Listing) -> list[Any]:
         """Return the keys or items that may hide a value. A sole value is hidden only if its container was deleted."""
         by_key = self._graph.versions.get(container, {})
         if isinstance(listing.values, dict):
             return [key for key, values in by_key.items() if len(values) > 1 or key not in listing.values]
-        shown = {child for _, child in listing.children.values()}
+        shown = {child for _, child, _ in listing.children.values()}
         return [key for key, values in by_key.items() if not values.keys() <= shown]
 
     def hidden_values(self, container: OperationId, key: str | OperationId, shown: OperationId | None) -> list[Any]:

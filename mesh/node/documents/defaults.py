@@ -29,7 +29,7 @@ class Standing(IntEnum):
 
 
 class WriteIndex:
-    """The operations and markers of a graph. It is filled on demand, which a document without conflicts never makes."""
+    """The operations and markers of a graph. It is filled on demand, for conflicts and old versions."""
 
     def __init__(self, graph: ChangeGraph) -> None:
         self.graph = graph

@@ -128,7 +128,7 @@ class Document(Mapping[str, Any]):
 
         Dicts, lists and texts that members create under the same new key merge. The exceptions are a value in `Whole`,
         and a record (a dict that directly contains a scalar) assigned below the top level, or in an assignment of over
-        100 records: one wins, and :meth:`conflicts` has the others.
+        100 records: one wins, and :meth:`conflicts` has the others. A default from `setdefault` loses to a real value.
 
         Args:
             at: The :attr:`version` that a person saw. The block edits that state, and the result merges with all later
@@ -143,7 +143,7 @@ class Document(Mapping[str, Any]):
             TypeError: A value is not a dict with str keys, list, `Text`, `Whole`, str, bytes, int, float, bool or None.
             ValueError: The edit exceeds 4 MiB or two million operations, or nests values more than 64 levels deep.
             VersionError: `at` is malformed, unknown on this node, or revoked.
-            RuntimeError: The edit would deadlock, because it is nested in an edit for which it has to wait.
+            RuntimeError: The edit would deadlock, because its own task has an edit open for which it has to wait.
         """
         async with self._exclusively():
             editing = self._edit_current() if at is None or at == self.version else self._edit_version(at)

@@ -14,6 +14,7 @@ from mesh.node.events import Entry
 RECIPE_KIND: Final = APPLICATION_KINDS.start
 """Earlier manuals had a recipe for a single document, which is now named after the recipe's file."""
 RECIPE_NAME: Final = "document.py"
+_RECIPE_START: Final = b"\x82"
 _RECIPE_ROWS_MAX: Final = 2**18
 _PART_BYTES: Final = 24 * 1024
 _EDIT_BYTES_MAX: Final = 4 * 2**20
@@ -55,7 +56,7 @@ def encode_edit(document: str, changes: Sequence[Change]) -> list[bytes]:
 
 def decode_part(entry: Entry) -> Part:
     if entry.kind == RECIPE_KIND:  # A CBOR pair that ends with a change. Applications also use this kind themselves.
-        require(entry.body.startswith(b"\x82"), "not an entry of the recipe")
+        require(entry.body.startswith(_RECIPE_START), "not an entry of the recipe")
         return Part(RECIPE_NAME, [], entry.body[entry.body.index(MAGIC) :])
     require(entry.kind == DOCUMENT_KIND, "not an entry of a document")
     reader = Reader(entry.body)
@@ -67,6 +68,8 @@ def decode_part(entry: Entry) -> Part:
 
 def document_of(entry: Entry) -> str | None:
     """Return the name of the document to which an entry belongs, if any."""
+    if entry.kind != DOCUMENT_KIND and not entry.body.startswith(_RECIPE_START):  # Most entries, so raise nothing.
+        return None
     try:
         return decode_part(entry).document
     except ValueError:

@@ -91,8 +91,9 @@ class History:
 
     def contents(self, transaction: Any = None, heads: list[bytes] | None = None) -> Contents:
         """Return a reader of the current state, of an open transaction of the binding, or of applied `heads`."""
-        is_merged = all(change.hash in self.graph.applied for change in self.pending[-1:])
-        listings = self._listings if is_merged and transaction is None and heads is None else {}
+        # The binding is ahead of the listings while it has an edit that is not merged yet, or was discarded.
+        is_ahead = self._needs_rebuild or (self.pending and self.pending[-1].hash not in self.graph.applied)
+        listings = self._listings if not is_ahead and transaction is None and heads is None else {}
         return Contents(self.automerge if transaction is None else transaction, self._writes, listings, heads)
 
     def receive(self, entries: Iterable[Entry], trust: dict[bytes, bool]) -> None:

@@ -3,12 +3,16 @@
 from functools import cache
 from typing import Any, Final, NamedTuple
 
-from automerge.core import ObjType
+from automerge.core import ROOT, ObjType
 
-from mesh.node.documents.changes import Action, OperationId, ValueType
+from mesh.node.documents.changes import ORIGIN, Action, OperationId, ValueType
 from mesh.node.documents.graph import AppliedChange
 from mesh.node.documents.operations import Operations
+from mesh.node.documents.values import handle_of
 
+type Container = tuple[ObjType, OperationId, bytes]
+"""Its type, its id and the binding's handle."""
+ROOT_MAP: Final[Container] = ObjType.Map, ORIGIN, ROOT
 _KINDS: Final = {Action.MAKE_MAP: ObjType.Map, Action.MAKE_LIST: ObjType.List, Action.MAKE_TEXT: ObjType.Text}
 
 
@@ -17,11 +21,11 @@ class Listing(NamedTuple):
 
     Attributes:
         values: A dict, list or `Text`, with None in the place of each container.
-        children: The type and id of those containers, by key or index.
+        children: Those containers, by key or index.
     """
 
     values: Any
-    children: dict[Any, tuple[ObjType, OperationId]]
+    children: dict[Any, Container]
 
 
 type Listings = dict[OperationId, Listing]
@@ -46,5 +50,6 @@ def list_new_maps(applied: AppliedChange) -> Listings:
             continue
         listing.values[slot.key] = operations().scalar(counter)
         if slot.is_container:
-            listing.children[slot.key] = _KINDS[slot.action], (counter, applied.change.actor)
+            child = counter, applied.change.actor
+            listing.children[slot.key] = _KINDS[slot.action], child, handle_of(child)
     return {key: Listing(dict(sorted(values.items())), children) for key, (values, children) in listings.items()}

@@ -11,11 +11,12 @@ from collections.abc import Iterator
 from contextlib import closing
 from typing import Any
 
-from automerge.core import ROOT, ObjType
+from automerge.core import ROOT
 
 from mesh.node.documents.changes import ORIGIN, Action, Change, OperationId, with_message
 from mesh.node.documents.drafts import MapDraft, TextDraft, Transaction
 from mesh.node.documents.history import History
+from mesh.node.documents.listings import ROOT_MAP, Container
 from mesh.node.documents.undo_model import Cell, Place, Replay, Value, items_after
 from mesh.node.documents.undo_plan import UndoPlan, encode_undo_message
 from mesh.node.documents.undo_scope import Scope
@@ -29,7 +30,7 @@ def write_undo(history: History, plan: UndoPlan) -> tuple[Change, dict[Path, lis
     with collection_paused(), closing(Transaction(history)) as transaction:
         writer = _Writer(transaction, Replay(history.graph, history.contents().precedence, plan, scope), scope)
         root = MapDraft(transaction, ROOT)
-        writer.repair(root, ObjType.Map, ORIGIN, ())
+        writer.repair(root, ROOT_MAP, ())
         transaction.commit()
         if not history.pending:  # Later undos still need the message, and a change cannot be empty.
             unused = "undo"
@@ -58,15 +59,15 @@ class _Writer:
         self.displaced: dict[Path, list[Any]] = {}
         self.originals: list[OperationId] = []
 
-    def repair(self, draft: Any, kind: ObjType, container: OperationId, path: Path) -> None:
+    def repair(self, draft: Any, container: Container, path: Path) -> None:
         """Repair the scope's keys within a container that is shown."""
-        for key in sorted(self._scope.keys[container]):
-            cell = self._replay.cell(container, key)
+        _, container_id, _ = container
+        for key in sorted(self._scope.keys[container_id]):
+            cell = self._replay.cell(container_id, key)
             self._repair_key(draft, key, cell.place, cell, (*path, key))
-        children = self._transaction.contents.list_container(kind, container).children
-        for step, (child_kind, child) in sorted(children.items()):
-            if child in self._scope.ancestors:
-                self.repair(draft[step], child_kind, child, (*path, step))
+        for step, child in self._transaction.contents.list_container(container).children.items():
+            if child[1] in self._scope.ancestors:
+                self.repair(draft[step], child, (*path, step))
 
     def _choose(self, place: Place, cell: Cell | None, path: Path, *, is_copied: bool = False) -> list[Value]:
         """Return what belongs in a place: nothing, a scalar, or the containers to join, of which the last is the base.

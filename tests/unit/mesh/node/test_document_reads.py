@@ -16,7 +16,7 @@ def listed(monkeypatch):
     """The maps and lists that were read from the binding."""
     containers = []
     children_of = Contents._children_of
-    monkeypatch.setattr(Contents, "_children_of", lambda *args: containers.append(args[2]) or children_of(*args))
+    monkeypatch.setattr(Contents, "_children_of", lambda *args: containers.append(args[1]) or children_of(*args))
     return containers
 
 
