@@ -25,6 +25,7 @@ from tests.support.tiers import seed_sweep
 HONEST, STOLEN, FORWARDER, KEYS = "ab", "c", "a", "xy"
 VISITOR = "d"  # It joins, and later retires.
 STEPS, RECEIVER_EVENTS_MAX, REFUSALS_MAX = 55, 3, 20
+SHIFT = {"lead": None, "is_open": False}
 DERIVED_FILES = ("maps.db*", "documents.db*", snapshot.DIRECTORY, "forward-*")
 RENAMINGS = ("{directory}/{name}", "{directory} (1)/{name}", "old/{directory}/Copy of {name}")
 
@@ -156,20 +157,20 @@ class World:
         document = self.documents[name]
         number = next(self.numbers)
         at, seen = (form.version, form.contents) if form else (None, dict(document))
-        leads = number % 5 == 0
+        leads = name == FORWARDER or number % 5 == 0
         edit = Edit(set(numbers_in(seen)), self.random.choice([None, *sorted(seen.get("tasks", []))]), leads)
         day = self.random.choice(KEYS)
 
         async def commit():
             async with document.edit(at=at) as root:
                 assert root == seen
+                if edit.leads:  # First, so that a concurrent edit's default has the greater id.
+                    root.setdefault("shift", SHIFT)["lead"] = number
                 root.setdefault("days", {}).setdefault(day, []).append(number)
                 await asyncio.sleep(0)
                 root.setdefault("text", Text()).insert(0, f"{number} ")
                 root.setdefault("tasks", []).append(number)
-                shift = root.setdefault("shift", {"lead": None, "is_open": False})
-                if edit.leads:
-                    shift["lead"] = number
+                root.setdefault("shift", SHIFT)
                 if edit.finished is not None:
                     root["tasks"].remove(edit.finished)
 
