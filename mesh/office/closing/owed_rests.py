@@ -1,4 +1,4 @@
-"""Credit the owed rests that a lost register never listed (spec/register.md, "An owed rest").
+"""Credit the owed rests that a lost register never listed (spec/register.md).
 
 A register lists a rest only when it closes or shuts down. But the refund's receipt has it at once, as a last wristband
 tender without a tap. The receipt does not name the wristband, so this chooses it as the register did. The adjustment is
