@@ -8,8 +8,8 @@
 * The list is the *cutoff* (`cut`): the last trusted entry of each log, sorted by log id. Only those entries and their
   ancestors are valid. Unlisted logs of the device are untrusted.
 * The venue root signs ``"tapmesh/revocation/1" || CBOR [1, serial, number, cut]``, so any device may relay it.
-* A *chained* statement, version 2, also keeps the heads that the genesis of each kept log lists, and so on. A position
-  in the statement overrides those, and `EXCLUDED` ends the chain. Only a chained mesh accepts it.
+* A *chained* statement also keeps the heads that the genesis of each kept log lists, and so on. A position in the
+  statement overrides those, and `EXCLUDED` ends the chain. It fits any number of chained logs.
 
 Statements merge independently of their order (docs/spec/revocation.md):
 
@@ -18,7 +18,7 @@ Statements merge independently of their order (docs/spec/revocation.md):
 * If several share that number, an entry must be valid under all of them, until a higher number resolves the conflict.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, TypeGuard
 
@@ -29,11 +29,14 @@ from mesh.core.certificate import SERIAL_BITS_MAX, VenueRoot
 from mesh.core.chain import Genesis
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, NO_PREV, SIGNATURE_BYTES, Position
+from mesh.core.lineage import log_order
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
 
 STATEMENT_VERSION: Final = 1
 CHAINED_STATEMENT_VERSION: Final = 2
+CHAINED_VENUE_STATEMENT_VERSION: Final = 3
+"""The same in a venue, whose specification says that version 2 is rejected."""
 EXCLUDED: Final = Position(0, NO_PREV)
 STATEMENT_DOMAIN: Final = b"tapmesh/revocation/1"
 
@@ -57,11 +60,20 @@ class RevocationStatement:
     is_chained: bool = False
 
 
+def chained_version(root: VenueRoot) -> int:
+    return CHAINED_STATEMENT_VERSION if root.is_chained else CHAINED_VENUE_STATEMENT_VERSION
+
+
 def sign_revocation(
-    sign: Callable[[bytes], bytes], *, serial: int, number: int, cut: Mapping[bytes, Position], is_chained: bool = False
+    sign: Callable[[bytes], bytes],
+    *,
+    serial: int,
+    number: int,
+    cut: Mapping[bytes, Position],
+    version: int = STATEMENT_VERSION,
 ) -> bytes:
     """Return the signed encoding. `sign` must use the venue's root key. Field limits are not checked."""
-    fields = _fields(CHAINED_STATEMENT_VERSION if is_chained else STATEMENT_VERSION, serial, number, cut)
+    fields = _fields(version, serial, number, cut)
     return encode([*fields, sign(STATEMENT_DOMAIN + encode(fields))])
 
 
@@ -72,7 +84,7 @@ def parse_revocation(body: bytes, root: VenueRoot) -> RevocationStatement:
             pass
         case _:
             raise BadStatement("a revocation is [1, serial, number, cut, signature]")
-    is_chained = root.is_chained and version == CHAINED_STATEMENT_VERSION
+    is_chained = version == chained_version(root)
     if version != STATEMENT_VERSION and not is_chained:
         raise BadStatement(f"a revocation of version {version} is not known here: update this program")
     cut = _parse_cutoff(positions)
@@ -133,6 +145,40 @@ def _parse_cutoff(positions: list[Value]) -> dict[bytes, Position]:
     return cut
 
 
+def required_positions(
+    cutoff: Mapping[bytes, Position], geneses: Mapping[bytes, Genesis], ancestors: Container[bytes] = ()
+) -> set[bytes]:
+    """Return the logs that a chained statement must list to keep exactly `cutoff`, as far as `geneses` show.
+
+    A genesis may list a log that grew afterwards. That needs no position if the head is known to be in `ancestors`, the
+    ids of kept entries. Otherwise it may be on another branch, which a node would trust until the next genesis arrives.
+    """
+    implied, misleading = set[bytes](), set[bytes]()
+    for head in (head for log_id in cutoff.keys() & geneses.keys() for head in geneses[log_id].known_heads):
+        position = cutoff.get(head.log_id)
+        if position == Position(head.seq, head.id):
+            implied.add(head.log_id)
+        elif position is None or head.seq >= position.seq or head.id not in ancestors:
+            misleading.add(head.log_id)
+    return (cutoff.keys() - implied) | misleading
+
+
+def chain_cutoff(
+    cutoff: Mapping[bytes, Position], geneses: Mapping[bytes, Genesis], ancestors: Container[bytes] = ()
+) -> dict[bytes, Position] | None:
+    """Return the positions of a chained statement that keeps `cutoff`, or None if too many are required."""
+    listed = required_positions(cutoff, geneses, ancestors)
+    if (spare := REVOCATION_CUT_LOGS_MAX - len(listed)) < 0:
+        return None
+    # A node that lacks a log cannot trust the earlier ones, back to the next that is listed. Most lack the newest.
+    implied = sorted(
+        (cutoff.keys() & geneses.keys()) - listed, key=lambda log_id: log_order(geneses[log_id]), reverse=True
+    )
+    if half := spare // 2:
+        listed.update(implied[:half], implied[half :: len(implied) // half + 1])
+    return {log_id: cutoff.get(log_id, EXCLUDED) for log_id in listed}
+
+
 class _Cutoff:
     """The positions that a chained statement keeps, as far as the known geneses show them."""
 
@@ -188,6 +234,20 @@ class Revocations:
         if statement.is_chained:
             self._chained[serial][statement.body] = _Cutoff(statement, self._geneses.setdefault(serial, {}))
         return True
+
+    def copy(self) -> Revocations:
+        """Return revocations to which statements can be added separately."""
+        other = Revocations()
+        other._geneses = {serial: geneses.copy() for serial, geneses in self._geneses.items()}
+        for statement in (statement for serial in self.serials() for statement in self.holding(serial)):
+            other.add(statement)
+        return other
+
+    def kept_by(self, statement: RevocationStatement) -> Mapping[bytes, Position]:
+        """Return the whole cutoff of any statement, including what the known geneses add to a chained one."""
+        if not statement.is_chained:
+            return statement.cut
+        return _Cutoff(statement, self._geneses.get(statement.serial, {})).positions
 
     def __bool__(self) -> bool:
         return bool(self._in_force)

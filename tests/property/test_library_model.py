@@ -25,6 +25,7 @@ from tests.support.tiers import seed_sweep
 HONEST, STOLEN, FORWARDER, KEYS = "ab", "c", "a", "xy"
 VISITOR = "d"  # It joins, and later retires.
 STEPS, RECEIVER_EVENTS_MAX, REFUSALS_MAX = 55, 3, 20
+SHIFT = {"lead": None, "is_open": False}
 DERIVED_FILES = ("maps.db*", "documents.db*", snapshot.DIRECTORY, "forward-*")
 RENAMINGS = ("{directory}/{name}", "{directory} (1)/{name}", "old/{directory}/Copy of {name}")
 
@@ -43,10 +44,14 @@ class Knowledge:
 
 @dataclass
 class Edit:
-    """An edit adds its number to a day's list, to a text and to the tasks, and may finish another task."""
+    """An edit adds its number to a day's list, to a text and to the tasks, and may finish another task.
+
+    It sets up a shift with defaults, and may name itself as its lead.
+    """
 
     seen: set
     finished: int | None
+    leads: bool
     entries: set = field(default_factory=set)
 
 
@@ -152,16 +157,20 @@ class World:
         document = self.documents[name]
         number = next(self.numbers)
         at, seen = (form.version, form.contents) if form else (None, dict(document))
-        edit = Edit(set(numbers_in(seen)), self.random.choice([None, *sorted(seen.get("tasks", []))]))
+        leads = name == FORWARDER or number % 5 == 0
+        edit = Edit(set(numbers_in(seen)), self.random.choice([None, *sorted(seen.get("tasks", []))]), leads)
         day = self.random.choice(KEYS)
 
         async def commit():
             async with document.edit(at=at) as root:
                 assert root == seen
+                if edit.leads:  # First, so that a concurrent edit's default has the greater id.
+                    root.setdefault("shift", SHIFT)["lead"] = number
                 root.setdefault("days", {}).setdefault(day, []).append(number)
                 await asyncio.sleep(0)
                 root.setdefault("text", Text()).insert(0, f"{number} ")
                 root.setdefault("tasks", []).append(number)
+                root.setdefault("shift", SHIFT)
                 if edit.finished is not None:
                     root["tasks"].remove(edit.finished)
 
@@ -366,7 +375,13 @@ class World:
         assert len(document.waiting()) == len(trusted - shown)
         listed = {edit.entry for edit in document.history()}
         assert all(edits[number].entries <= listed for number in shown)
-        assert not document.rejected() and not document.conflicts()
+        assert not document.rejected()
+        leads = {number for number in shown if edits[number].leads}
+        leads = leads.difference(*(edits[number].seen for number in leads))
+        conflicts = document.conflicts()
+        found = [document.get("shift", {}).get("lead"), *conflicts.pop(("shift", "lead"), [])]
+        assert sorted(found) == (sorted(leads) or [None]), "a default hides a lead, or is a conflict"
+        assert not conflicts
 
     async def converge(self):
         others = [name for name in self.nodes if name != FORWARDER]
