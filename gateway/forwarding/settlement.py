@@ -15,7 +15,7 @@ from gateway.forwarding.downloader import Downloader
 from gateway.forwarding.epochs import EpochTracker
 from gateway.forwarding.fiscal_marks import FiscalAckRelay
 from gateway.forwarding.replicator import Replicator
-from gateway.forwarding.sender import SenderNotice, ServiceConnected
+from gateway.forwarding.sender import SenderNotice, ServiceConnected, ServiceUnreachable
 from gateway.settlement_api import OfferedBatch, offer_batch
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient
 from mesh.core.chain import split_batch
@@ -139,7 +139,8 @@ async def open_sender(
     connected, connections = trio.open_memory_channel[None](1)
 
     def on_notice(notice: SenderNotice) -> None:
-        if isinstance(notice, ServiceConnected):
+        # A ledger that missed an upgrade may refuse every upload, and then its release is the explanation.
+        if isinstance(notice, ServiceConnected | ServiceUnreachable):
             with suppress(trio.WouldBlock):
                 connected.send_nowait(None)
         notify(notice)

@@ -10,6 +10,7 @@ import trio
 from gateway import download_api
 from gateway.download_api import DownloadRequest, WantedRange
 from gateway.forwarding.sender import ServiceUnreachable
+from gateway.forwarding.settlement import open_sender
 from gateway.forwarding.statements import UPLOADER_GRACE_S
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.api.service import error_response
@@ -22,6 +23,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import LogFlag
 from mesh.errors import PeerError
 from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
+from mesh.payments.entries.release import THIS_RELEASE
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest
@@ -393,6 +395,20 @@ async def test_ledger_that_refuses_uploads_is_never_reached(sites):
     await bar.device.append(Lane.MONEY, 999, b"")
     await bar.run(3)
     assert [type(notice) for notice in notices] == [ServiceUnreachable] and not bar.uplink.reached
+
+
+async def test_release_of_a_ledger_that_refuses_uploads_is_learned(sites, venue, monkeypatch):
+    gateway, has_learned = await sites.add("gateway", Role.GATEWAY), trio.Event()
+    gateway.client.peer, gateway.client.close = venue.device("ledger", Role.SETTLEMENT).certificate, AsyncMock()
+    monkeypatch.setattr("gateway.forwarding.settlement.create_client", lambda *_, **__: gateway.client)
+    sites.service._routes["/v1/runs"] = "POST", AsyncMock(return_value=error_response(400, ""))
+    await gateway.device.append(Lane.CONTROL, 999, b"")
+    on_rules_version = AsyncMock(side_effect=lambda rules: has_learned.set())
+    async with open_sender(gateway.device, gateway.client.address, lambda _: None, on_rules_version, float) as sender:
+        with trio.fail_after(30):
+            await has_learned.wait()
+        assert not sender.reached
+    assert list(gateway.device.ledger_releases.values()) == [THIS_RELEASE]
 
 
 async def test_ledger_without_a_route_needs_an_update_and_the_entries_wait(sites):
