@@ -67,7 +67,7 @@ class ChunkIndex:
     def with_read_limit(self, bytes_max: int) -> Self:
         """Return an index with the same caches that raises `ReadLimitReached` after `bytes_max` of uncached chunks."""
         limited = copy(self)
-        limited._read_bytes_left = bytes_max
+        limited._read_bytes_left = bytes_max  # noqa: SLF001 - of this class
         return limited
 
     def chunk_at(self, stores: Stores, log: LogState, segment: Segment) -> Chunk | None:
