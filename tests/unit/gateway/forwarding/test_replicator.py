@@ -121,8 +121,10 @@ async def test_ledger_serves_a_courier_control_logs_but_no_sales(sites, venue):
 async def test_download_is_reported_as_catching_up(sites, venue):
     sites.store(new_log(venue, "other", 2500))
     bar = await sites.add("bar", bytes_per_s=SLOW)
+    backlog = bar.device.node.backlog
+    bar.device.node.backlog = lambda now: backlog(bar.now)  # The device itself asks with another clock.
     await bar.run()
-    assert bar.device.node.backlog(bar.now + 1).missing_entries == bar.downloader.planner.remaining() > 2000
+    assert backlog(bar.now + 1).missing_entries == bar.downloader.planner.remaining() > 2000
 
 
 async def test_cost_follows_new_entries(sites, venue):
