@@ -246,7 +246,7 @@ def test_service_that_is_also_a_register_or_an_office_does_not_publish(role):
 
 
 async def test_service_publishes_at_once_and_then_once_per_interval(event, mock_clock, monkeypatch):
-    async def run_inline(work, *arguments, limiter):
+    async def run_inline(work, *arguments, limiter=None):
         await trio.lowlevel.checkpoint()
         return work(*arguments)
 
