@@ -34,7 +34,8 @@ async def set_sold_out(manager: Device, numbers: Collection[int], *, is_sold_out
     if not changed:
         return ["This was already recorded. Nothing was changed."]
     if rules_of(views.money_rules()).has_sold_out_entries:
-        drafts = [views.sold_out.draft(product.number, is_sold_out=is_sold_out) for product in changed]
+        now_ms = manager.surroundings.unix_ms()
+        drafts = [views.sold_out.draft(product.number, is_sold_out=is_sold_out, now_ms=now_ms) for product in changed]
         await append_entries(manager, [(Kind.SOLD_OUT, draft.encode()) for draft in drafts])
     else:
         if is_sold_out:

@@ -112,7 +112,7 @@ class Night:
             await self.edit(sold_out_switches=((PRODUCTS[name], name in self.sold_out),))
         else:
             office = self.venue.office.device
-            switch = office.views.sold_out.draft(PRODUCTS[name], is_sold_out=name in self.sold_out)
+            switch = office.views.sold_out.draft(PRODUCTS[name], is_sold_out=name in self.sold_out, now_ms=0)
             await office.append(Lane.CONTROL, Kind.SOLD_OUT, switch.encode())
 
     async def choose_cards(self):

@@ -79,10 +79,11 @@ class SoldOutView:
         """Return the serials of the managers whose entries win, or would without their revocation."""
         return {serial for _, row in self._greatest.items() if (serial := self._trust.author(row.log_id)) is not None}
 
-    def draft(self, product: int, *, is_sold_out: bool) -> SoldOutSwitch:
-        """Return the switch that supersedes the one in force."""
+    def draft(self, product: int, *, is_sold_out: bool, now_ms: int) -> SoldOutSwitch:
+        """Return the switch that supersedes the one in force, and earlier ones that a restore or a cutoff hides."""
         current = self._evaluate().get(product)
-        return SoldOutSwitch(product, 1 if current is None else min(current.number + 1, UINT32_MAX), is_sold_out)
+        number = max(1 if current is None else current.number + 1, now_ms // 1000)
+        return SoldOutSwitch(product, min(number, UINT32_MAX), is_sold_out)
 
     def _evaluate(self) -> dict[int, SignedSwitch]:
         if self._trust_version != self._trust.version:

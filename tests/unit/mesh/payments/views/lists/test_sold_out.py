@@ -10,6 +10,7 @@ from tests.support.factory import LogWriter, Venue
 from tests.support.replication.batches import genesis_of
 from tests.support.replication.network import runs_of
 
+NOW_MS = 1_800_000_000_000
 VENUE = Venue()
 OFFICE, DEPUTY = (VENUE.device(name, Role.MANAGER) for name in ("office", "deputy"))
 
@@ -46,6 +47,19 @@ def test_revocation_restores_the_switch_before_the_cutoff_but_not_its_confirmati
     assert views.sold_out.products() == {2}
     views.revoke(parse_revocation(VENUE.revocation(DEPUTY, (stolen, 1)), VENUE.root))
     assert views.sold_out.products() == {1}
-    assert views.sold_out.draft(1, is_sold_out=False).number == 2
+    assert views.sold_out.draft(1, is_sold_out=False, now_ms=0).number == 2
     (before,), (after,) = views_of(genuine).list_updates.current(), views.list_updates.current()
     assert before.entries == after.entries and before.id != after.id
+
+
+def test_later_switch_wins_although_its_office_did_not_know_the_earlier_ones():
+    """A restore has hidden them, or a cutoff that is moved afterwards."""
+    hidden = LogWriter(OFFICE, Lane.CONTROL)
+    for is_sold_out in (True, False, True, False):
+        hidden.append(
+            Kind.SOLD_OUT, views_of(hidden).sold_out.draft(1, is_sold_out=is_sold_out, now_ms=NOW_MS).encode()
+        )
+    later = LogWriter(DEPUTY, Lane.CONTROL)
+    later.append(Kind.SOLD_OUT, views_of().sold_out.draft(1, is_sold_out=True, now_ms=NOW_MS + 60_000).encode())
+    assert not views_of(hidden).sold_out.products()
+    assert views_of(hidden, later).sold_out.products() == {1}
