@@ -111,6 +111,9 @@ EPISODES = {
     "lost_cup_returns_hide_a_clones_payout": (
         "top_up=300 partition@C copy thief.pay_out lose revoke invent_returns@C=50 pay_out@B lose@C revoke find"
     ),
+    "ledger_drops_a_revoked_bars_sale_that_a_late_one_contradicts": (
+        "top_up partition@C copy thief.buy@B=5!ac thief.buy@B=2 buy@C=5 lose@B revoke"
+    ),
     "till_is_found_with_a_stopped_clock": "stop_clock@B lose@B write_off find",
     "top_up_returned_after_a_cutoff": "top_up=50 partition top_up=50#2!ac buy@C=8 lose revoke find",
     "cancelled_sale_after_an_untrusted_one": "top_up=30 partition@B buy@B lose@B revoke buy@C!acr find top_up=90",

@@ -164,7 +164,9 @@ class WristbandAccounts:
         """Store a wristband as running sums if possible, and otherwise as lines. No amount is in both."""
         sums = [0] * len(SUMMED_ACCOUNTS)
         may_carry_over = rules_of(self._logs.rules_version()).carries_over and has_reissue(transactions)
-        if may_carry_over or not postings.is_plain:
+        # A later tap can contradict a revoked device's across a missing write, which no fingerprint shows.
+        may_be_contradicted = any(self._logs.contexts[tx.log].is_revoked for tx in transactions)
+        if may_carry_over or may_be_contradicted or not postings.is_plain:
             self._rows.write_books((wristband, sums, None), postings.lines, postings.conflicts)
             return
         other_lines: ledger.PostingLines = {}
