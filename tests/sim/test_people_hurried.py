@@ -28,6 +28,10 @@ REPLACED_AT_A_LOST_TILL = "partition@B lose_wristband ask_at_till@B lose@B buy"
 READ_BY_A_VOIDED_SALE = "top_up@B=30 partition buy lose buy lose_wristband ask_at_till void_sale"
 
 STORIES = {
+    "withdrawn_carry_over_is_charged_to_the_second_replacement": (
+        "top_up=20 partition@B top_up@B=20 partition@C buy@C=15 lose_wristband ask_at_till connect@B "
+        "lose_wristband ask_at_till"
+    ),
     "refunded_purchase_is_not_taken_for_the_clones": (
         "top_up=50 copy partition@A thief.buy@A=2 buy@B=5 refund_purchase"
     ),

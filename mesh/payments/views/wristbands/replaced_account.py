@@ -50,8 +50,8 @@ class ReplacedAccount:
     """What those have spent or paid out."""
     deducted: frozenset[bytes] = frozenset()
     """The records of the taps that the till lacked, but that precede the replacement because the ledger had them."""
-    cancelled_minor: int = 0
-    """The cancelled credits that were on the chip, so that the till may have moved them."""
+    lapsed_minor: int = 0
+    """The credits that the till may have moved, but that were cancelled, or are no longer carried over."""
 
     @property
     def shortfall_minor(self) -> int:
@@ -76,7 +76,7 @@ class ReplacedAccount:
         # If the till has moved a credit that does not count, that shows as a shortfall which no purchase explains.
         unexplained_minor = self.own_shortfall_minor - own_purchases_minor
         if not (charges_all_debits and self._has_rejected_taps):  # A rejection has no amount to limit it by.
-            unexplained_minor = min(unexplained_minor, received_twice_minor + self.cancelled_minor)
+            unexplained_minor = min(unexplained_minor, received_twice_minor + self.lapsed_minor)
         received_twice_minor = max(received_twice_minor, unexplained_minor)
         if with_purchases:
             received_twice_minor += own_purchases_minor

@@ -15,7 +15,7 @@ from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.cancelled_credits import cancelled_on_chip_minor
 from mesh.payments.views.wristbands.late_purchases import deducted_by_ledger, find_late_purchases
 from mesh.payments.views.wristbands.reimbursements import reimbursed_minor
-from mesh.payments.views.wristbands.reissues import latest_review, outgoing_reissues, transferred_minor
+from mesh.payments.views.wristbands.reissues import disposed_minor, latest_review, outgoing_reissues, transferred_minor
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
@@ -33,7 +33,6 @@ def assess_replaced(cards: Wristbands, card: bytes, account: WristbandAccount | 
     if not reissues or not rules_of(cards.rules()).has_adjustments:
         return None
     refused = rejected_reissues(account)
-    accepted = [reissue for reissue in reissues if reissue not in refused]
     kept: dict[bytes, int] = {}
     rejected: dict[bytes, int] = {}
     for new in replacements(cards, card, reissues):
@@ -44,7 +43,7 @@ def assess_replaced(cards: Wristbands, card: bytes, account: WristbandAccount | 
             rejected[new] = max(0, paid_back_minor + sum(balances))
         else:
             kept[new] = paid_back_minor + sum(max(0, balance) for balance in balances)
-    replaced_ms, first_reissue = min((cards.time_ms(card, reissue), reissue) for reissue in accepted or reissues)
+    replaced_ms, first_reissue = _first_reissue(cards, card, account)
     purchases = find_late_purchases(cards, card, account, first_reissue, replaced_ms)
     moved_to_rejected_minor = sum(reissue.amount_minor for reissue in refused)
     return ReplacedAccount(
@@ -56,8 +55,34 @@ def assess_replaced(cards: Wristbands, card: bytes, account: WristbandAccount | 
         rejected=rejected,
         duplicated_minor=max(0, moved_to_rejected_minor - sum(rejected.values())),
         deducted=deducted_by_ledger(cards, card, account, first_reissue),
-        cancelled_minor=cancelled_on_chip_minor(cards, card, account),
+        lapsed_minor=cancelled_on_chip_minor(cards, card, account) + _withdrawn_carry_minor(cards, card),
     )
+
+
+def _first_reissue(cards: Wristbands, card: bytes, account: WristbandAccount) -> tuple[int, Transaction]:
+    """Return the time of the reissue that replaced a wristband, and that reissue."""
+    reissues, refused = outgoing_reissues(account), rejected_reissues(account)
+    accepted = [reissue for reissue in reissues if reissue not in refused]
+    return min((cards.time_ms(card, reissue), reissue) for reissue in accepted or reissues)
+
+
+def _withdrawn_carry_minor(cards: Wristbands, card: bytes) -> int:
+    """Return the most that late debits of earlier wristbands can have taken from what they carried over to this one.
+
+    Suppose that a late top-up of 50.00 follows the guest from A to B, and that a till moves all of it to C. If a
+    purchase of 45.00 with A then arrives, only 5.00 is carried over. B is overdrawn, although it has bought nothing.
+    """
+    if not rules_of(cards.rules()).charges_cancelled_credits:
+        return 0
+    debits_minor = 0
+    for old in set(with_predecessors(cards, card)) - {card}:
+        account = cards.own_account(old)
+        if outgoing_reissues(account):
+            replaced_ms, reissue = _first_reissue(cards, old, account)
+            purchases = find_late_purchases(cards, old, account, reissue, replaced_ms)
+            debits_minor += sum(purchase.amount_minor for purchase in purchases)
+            debits_minor += disposed_minor(account, despite_cases=True)
+    return debits_minor
 
 
 def held_back_minor(cards: Wristbands, card: bytes) -> int:
