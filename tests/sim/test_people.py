@@ -69,6 +69,14 @@ EPISODES = {
     "write_off_does_not_leave_the_guest_paying_for_a_finder": (
         "top_up=30 partition@B top_up@B=50 lose_wristband ask_at_till thief.buy@B=30 connect_all write_off_cases"
     ),
+    "withdrawn_carry_over_is_charged_to_the_second_replacement": (
+        "top_up=20 partition@B top_up@B=20 partition@C buy@C=15 lose_wristband ask_at_till connect@B "
+        "lose_wristband ask_at_till"
+    ),
+    "void_after_a_cutoff_is_refunded_on_its_receipt": "top_up=300 buy lose_wristband ask_at_till void_sale steal#32",
+    "block_for_a_revoked_tills_sale_beside_a_lost_top_up": (
+        "top_up order_credit copy thief.buy@B steal@B revoke partition confirm_declined_top_up lose buy"
+    ),
     "untrusted_top_up_is_credited": "top_up=20 top_up@B=50 steal@B#2 revoke credit_top_ups ask_at_till pay_out",
     "lost_top_up_is_credited": "top_up=20 partition@B top_up@B=50 lose@B revoke credit_top_ups",
     "torn_reissue_counts_as_paid": "top_up=500 lose_wristband ask_at_till@B!dc lose_wristband",
@@ -302,6 +310,12 @@ def test_episode(name):
 
 @pytest.mark.parametrize("seed", seed_sweep(SEEDS, in_ci=6))
 def test_many_seeds(seed):
+    assert_no_violation(draw_history(seed))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("seed", [400084, 470055, 470078])
+def test_seed_that_has_failed(seed):
     assert_no_violation(draw_history(seed))
 
 

@@ -6,7 +6,8 @@ violation, except in two cases, which are counted:
 
 * A *late correction*: the bar would decline the record too if it had only the ledger's revocations, decisions and
   forks. A later update must lift the restriction. Likewise if a tap really overwrote the record, and its order was
-  cancelled afterwards: the ledger may have the tap before its abort.
+  cancelled afterwards: the ledger may have the tap before its abort. Or if a manager has left the wristband blocked
+  for a revoked device's tap, which a tap that the ledger lacks makes invalid.
 * An *unlogged branch*: the wristband's history has really forked, and no valid tap wrote the record or its parent. The
   bar cannot link such a record to the history, whereas its seq shows that another branch has passed it.
 """
@@ -24,7 +25,7 @@ from mesh.core.kinds import Kind
 from mesh.core.log_flags import is_standings_log
 from mesh.limits import STANDING_SPENT_MAX
 from mesh.payments.entries.fields import BODY, KIND
-from mesh.payments.entries.standings import decode_standing, decode_standing_update
+from mesh.payments.entries.standings import Standing, StandingState, decode_standing, decode_standing_update
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.entries.wristband_record import (
     NO_PARENT,
@@ -35,7 +36,8 @@ from mesh.payments.entries.wristband_record import (
     record_hash,
 )
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.wristbands.account import compute_account
+from mesh.payments.views.wristbands.account import Basis, WristbandAccount, compute_account
+from mesh.payments.views.wristbands.decisions import covering_decisions, unblocking_decisions
 from mesh.payments.views.wristbands.outdated import presumed_verdict
 from mesh.payments.views.wristbands.standing import WristbandStanding, WristbandStatus
 from mesh.payments.views.wristbands.view import WristbandsView
@@ -103,7 +105,11 @@ class StandingsOracle:
                 continue
             if is_declined(chip.standing_in(self.logs.cards)):
                 self.counts["outdated_records"] += 1
-            elif is_declined(chip.standing_in(as_ledger_trusts())) or self._was_overwritten_by_aborted_tap(chip):
+            elif (
+                is_declined(chip.standing_in(as_ledger_trusts()))
+                or self._was_overwritten_by_aborted_tap(chip)
+                or _is_voided_block(standing, self.logs.cards.account(chip.card))
+            ):
                 self.counts["late_corrections"] += 1
             elif _is_on_unlogged_branch(chip, as_ledger_trusts()):
                 self.counts["unlogged_branches"] += 1
@@ -166,6 +172,15 @@ def is_outdated(views: DeviceViews, chip: ChipRecord) -> bool:
 def is_declined(standing: WristbandStanding) -> bool:
     has_evidence = any((standing.consumed_by, standing.sibling, standing.replaced_by))
     return has_evidence or standing.is_rejected_copy or standing.status is WristbandStatus.HELD
+
+
+def _is_voided_block(standing: Standing, account: WristbandAccount) -> bool:
+    """Return True if a decision has left the wristband blocked, for a double spend that has since become invalid."""
+    if standing.state is not StandingState.HELD:
+        return False
+    forks = (one for one in account.conflicts if one.consumed.startswith(standing.record))
+    voided = (one for one in forks if one.basis is Basis.VOIDED)
+    return any(covering_decisions(account, one) and not unblocking_decisions(account, one) for one in voided)
 
 
 def _is_on_unlogged_branch(chip: ChipRecord, view: WristbandsView) -> bool:

@@ -190,12 +190,16 @@ def correct_torn_top_ups(festival: Festival, guest: Guest) -> None:
     """Relieve a lost till of an unfinished top-up that was credited, and whose write was posted with a gap too."""
     enrolled, knowledge, office = festival.venue.enrolled, festival.venue.knowledge, festival.venue.office.name
     for body, *_ in list(festival.office.views.cards.adjustments(Reason.MISSING_TAPS)):
-        writes = writes_of(body, guest.deals)
+        writes = writes_of(body, guest.deals, with_second=True)
         own = [deal for deal in writes if enrolled[deal.place].certificate.serial == body.serial]
-        for deal in (deal for deal in writes if own and deal in festival.counters.credited):
+        for deal in (deal for deal in writes if deal in festival.counters.credited):
             is_unfinished = not knowledge.knows(office, deal.moment)
-            if deal.flow is Flow.MONEY and 0 < deal.amount <= body.top_ups_minor and is_unfinished:
+            if deal.flow is not Flow.MONEY or not 0 < deal.amount <= body.top_ups_minor or not is_unfinished:
+                continue
+            if own:
                 repay_till(festival, guest, own[0], deal.amount, guest.wristbands)
+            elif body.serial is None and body.wristband_minor == deal.amount:  # No till is charged for it.
+                _cancel(festival, body)
 
 
 def move_remainder(festival: Festival, guest: Guest, reissue: Deal) -> None:
@@ -389,11 +393,12 @@ def _check_ticket(festival: Festival, guest: Guest, band: Wristband, real: list[
             deal.is_guessed = True
 
 
-def writes_of(adjustment: ManagerAdjustment, taps: list[Deal]) -> list[Deal]:
-    """Return the writes of the gap that an adjustment fills."""
+def writes_of(adjustment: ManagerAdjustment, taps: list[Deal], *, with_second: bool = False) -> list[Deal]:
+    """Return the writes of the gap that an adjustment fills. `with_second` admits any gap's second adjustment."""
     written = {record_hash(one.states[-1].data[:RECORD_BYTES])[:HASH_PREFIX_BYTES]: one for one in taps if one.states}
-    if adjustment.top_ups_minor > 0 and adjustment.gap and adjustment.gap.first_seq == adjustment.gap.last_seq:
-        written |= {second_subject(record): one for record, one in written.items()}  # A cancelled top-up's repeat.
+    is_single = adjustment.gap and adjustment.gap.first_seq == adjustment.gap.last_seq  # A cancelled top-up's repeat.
+    if adjustment.top_ups_minor > 0 and (is_single or with_second):
+        written |= {second_subject(record): one for record, one in written.items()}
     deal, writes = written.get(adjustment.subject), []
     while deal is not None and adjustment.gap is not None and deal.states[-1].writes >= adjustment.gap.first_seq:
         writes.append(deal)

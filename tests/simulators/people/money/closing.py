@@ -29,6 +29,7 @@ from tests.simulators.people.money import (
     hurried,
     left_behind,
     payouts,
+    refunds,
     shop,
     treasurer,
 )
@@ -114,6 +115,7 @@ def decide_truthfully(festival: Festival, step: Step) -> None:
     """The informed manager decides the missing taps, with the commands that override the standard outcomes."""
     adjustments.decide_missing_taps(festival)
     _correct_drawers(festival)
+    refunds.honour_untrusted_voids(festival)
     for row in list(stand_in_outcomes(festival.office, Answers())):
         festival.story.append(f"Office confirms '{row.chosen}': {row.detail}")
         festival.venue.publish(Kind.MANAGER_ADJUSTMENT, *(body for _, body in row.entries))

@@ -347,7 +347,7 @@ def reconcile(festival: Festival, desk: Desk) -> None:
 
 def reject_claims(festival: Festival, wristband: bytes) -> None:
     """Ask the guest which of the competing claims is theirs, and reject the others."""
-    guests = {guest.name for guest in festival.truth.guests}
+    guests = {None, *(guest.name for guest in festival.truth.guests)}  # A closed account has no holder.
     rivals = [one for one in festival.claims if one.claim.wristband == wristband]
     own = [one for one in rivals if one.claim.payee and festival.bank.holders.get(one.claim.payee.account) in guests]
     festival.claims[:] = [
