@@ -1,7 +1,5 @@
 """Cancelled writes that stay on a wristband leave no gap, however many follow one another (spec/money.md)."""
 
-import ssl
-
 import pytest
 
 from gateway.settlement.reports.summary import closing_summary
@@ -9,18 +7,12 @@ from mesh.payments.views.night.cases import HeldCases
 from tests.simulators.people.money import closing
 from tests.simulators.people.money.scenes import after
 from tests.simulators.people.money.search import parse_history, run_history
-from tests.support.settlement.auditor import AUDITOR
+from tests.support.settlement.auditor import audit_holdings
 
 pytestmark = pytest.mark.full
 
 CANCELLED_CREDITS = "top_up pay_out copy top_up=30!ac thief.buy top_up=50#2!ac"
 PAID_TWICE = "partition pay_out Bob.end_event claim Bob.sign Bob.export"
-
-
-def audited_accounts(office):
-    batches = (batch for log_id in office.geneses for batch in office.batches(log_id, 0, office.held_seq(log_id)))
-    entries = [entry for batch in batches for entry in batch.entries]
-    return AUDITOR.audit(ssl.DER_cert_to_PEM_cert(office.views.root.der).encode(), entries).accounts
 
 
 @pytest.mark.parametrize("more", ["", "top_up=20#2!ac"], ids=["two", "three"])
@@ -30,7 +22,7 @@ def test_overdraft_after_cancelled_credits_is_a_loss_and_not_in_suspense(more):
         closing.gather(festival)
         (card,) = festival.office.views.cards.cards()
         assert not HeldCases(festival.office).has_gaps(card)
-        summary, audited = closing_summary(festival.venue.ledger), audited_accounts(festival.office)
+        summary, audited = closing_summary(festival.venue.ledger), audit_holdings(festival.office).accounts
         assert (summary.lost_minor, summary.suspense_minor) == (audited["loss"], audited["suspense"]) == (10_00, 0)
     outcome = run_history(parse_history(f"{story} hurried"))
     assert not outcome.violations, outcome

@@ -1,6 +1,5 @@
 """A refund whose guest has left has the books of a completed one, and the closing pays its rest once."""
 
-import ssl
 from dataclasses import replace
 from functools import partial
 
@@ -19,7 +18,7 @@ from tests.simulators.people.money.scenes import after, play
 from tests.simulators.people.money.standard_outcomes import close, outcome, sign
 from tests.support.register.checkout import greens
 from tests.support.register.orders import BEER, CASH, CUP_BACK, FRIES, WRISTBAND, sale_of
-from tests.support.settlement.auditor import AUDITOR
+from tests.support.settlement.auditor import audit_holdings
 
 pytestmark = pytest.mark.full
 
@@ -56,11 +55,7 @@ def refund_in_office(event, chip, amount):
 
 def audited_balance_minor(event):
     """Return the sum of all balances, according to the independent audit."""
-    office = event.office
-    batches = (batch for log_id in office.geneses for batch in office.batches(log_id, 0, office.held_seq(log_id)))
-    entries = [entry for batch in batches for entry in batch.entries]
-    books = AUDITOR.audit(ssl.DER_cert_to_PEM_cert(office.views.root.der).encode(), entries)
-    return sum(books.balances.values())
+    return sum(audit_holdings(event.office).balances.values())
 
 
 @pytest.mark.parametrize("returns", ["never", "at once", "next night", "after the closing"])

@@ -21,6 +21,7 @@ from mesh.core.revocation import parse_revocation
 from mesh.office.tickets.books import TicketBooks
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.account import Basis
 from tests.support.factory import LogWriter
 from tests.support.paths import TREE
@@ -90,6 +91,13 @@ def build_views(arrived: Deliveries) -> DeviceViews:
 def audit(arrived: Deliveries, rng: random.Random, rules: int) -> Any:
     entries = [entry for run in arrived.runs for entry in run.entries]
     return AUDITOR.audit(ssl.DER_cert_to_PEM_cert(arrived.root.der).encode(), rng.sample(entries, len(entries)), rules)
+
+
+def audit_holdings(holdings: Holdings) -> Any:
+    """Audit every entry that a device has stored."""
+    ranges = ((log_id, 0, holdings.held_seq(log_id)) for log_id in holdings.geneses)
+    entries = [entry for stored in ranges for batch in holdings.batches(*stored) for entry in batch.entries]
+    return AUDITOR.audit(ssl.DER_cert_to_PEM_cert(holdings.views.root.der).encode(), entries)
 
 
 def assert_matches_ledger(books: Any, report: dict[str, Any]) -> None:

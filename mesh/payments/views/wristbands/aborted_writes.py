@@ -14,7 +14,7 @@ from contextlib import suppress
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.aborted_write import AbortedWrite, decode_aborted_write
-from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import decode_record, is_parent, record_hash
 from mesh.payments.views.wristbands.gaps import KnownRecord, known_record
 from mesh.payments.views.wristbands.payouts import EntryPosition
@@ -47,20 +47,33 @@ class AbortedWritesView:
         )
 
 
+def continues(record: KnownRecord, known: Iterable[bytes]) -> bool:
+    """Return True if this is a wristband's first record, or follows one of those with these hash prefixes."""
+    return record.seq == 1 or any(is_parent(record.parent, other) for other in known if other != BLANK)
+
+
+def find_attached(writes: Iterable[AbortedWrite], known: Collection[bytes]) -> dict[KnownRecord, bytes]:
+    """Return the unknown aborted records that continue the known ones, oldest first, each with its 42 bytes.
+
+    A wristband may be pulled away several times in a row, so they may also continue one another.
+    """
+    records = {known_record(decode_record(write.record)): write.record for write in writes}
+    reached, attached = set(known), {}
+    for record in sorted(records, key=lambda record: record.seq):
+        if record.hash not in reached and continues(record, reached):
+            reached.add(record.hash)
+            attached[record] = records[record]
+    return attached
+
+
 def find_on_chip(writes: Iterable[AbortedWrite], known: Collection[KnownRecord]) -> set[bytes]:
     """Return the unknown aborted records through which an unbroken chain leads from one known record to another."""
-    known_hashes = {record.hash for record in known}
-    records = {known_record(decode_record(write.record)): write.record for write in writes}
-    unknown = sorted((record for record in records if record.hash not in known_hashes), key=lambda record: record.seq)
-    attached: list[KnownRecord] = []
-    for record in unknown:
-        if record.seq == 1 or any(is_parent(record.parent, other.hash) for other in (*known, *attached)):
-            attached.append(record)
+    attached = find_attached(writes, [record.hash for record in known])
     on_chip: list[KnownRecord] = []
     for record in reversed(attached):
         if any(is_parent(other.parent, record.hash) for other in (*known, *on_chip)):
             on_chip.append(record)
-    return {records[record] for record in on_chip}
+    return {attached[record] for record in on_chip}
 
 
 def possibly_cancelled_minor(writes: Iterable[AbortedWrite], start: KnownRecord, end: KnownRecord) -> int:

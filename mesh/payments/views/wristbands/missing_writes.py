@@ -10,19 +10,15 @@ A record is accounted for if
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
+from functools import cache
 
 from mesh.payments.entries.aborted_write import AbortedWrite
 from mesh.payments.entries.tap_body import TapBody
 from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
-from mesh.payments.entries.wristband_record import (
-    RECORD_BYTES,
-    decode_record,
-    is_parent,
-    is_writer,
-    key_id,
-    record_hash,
-)
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, is_writer, key_id, record_hash
+from mesh.payments.views.wristbands.aborted_writes import continues, find_attached
 from mesh.payments.views.wristbands.account import SignedAdjustment
+from mesh.payments.views.wristbands.gaps import known_record
 from mesh.payments.views.wristbands.reissues import record_after_reissue
 
 
@@ -46,12 +42,17 @@ def has_gaps(
     fills = [signed.body for signed in adjustments if signed.body.gap is not None]
     known = {BLANK, *(txn.written for txn in facts), *(fill.subject for fill in fills)}
 
+    @cache
+    def with_aborted_writes() -> set[bytes]:
+        return known.union(record.hash for record in find_attached(aborted_writes(), known))
+
     def is_accounted_for(txn: Transaction) -> bool:
-        if any(fill.covers(txn.consumed, decode_record(record_read(txn)).seq) for fill in fills):
+        data = record_read(txn)
+        record = known_record(decode_record(data))
+        if any(fill.covers(txn.consumed, record.seq) for fill in fills):
             return True
-        if not any(is_writer(record_read(txn), key_id(log_key)) for log_key in given_up_by(txn.consumed)):
-            return False
-        return _continues(record_read(txn), _with_aborted_writes(known, aborted_writes()))
+        is_aborted = any(is_writer(data, key_id(log_key)) for log_key in given_up_by(txn.consumed))
+        return is_aborted and continues(record, with_aborted_writes())
 
     return not all(map(is_accounted_for, missing_records(facts, record_read).values()))
 
@@ -78,17 +79,3 @@ def unexplained_reads(transactions: tuple[Transaction, ...]) -> Iterator[Transac
 def record_consumed(tap: TapBody, fact: Transaction) -> bytes:
     """Return the 42-byte record that the transaction `fact` consumed, from the body of its entry."""
     return tap.about if fact.operation == MOVED_AWAY else tap.witness[:RECORD_BYTES]
-
-
-def _with_aborted_writes(known: Iterable[bytes], writes: Iterable[AbortedWrite]) -> set[bytes]:
-    """Add the aborted writes that continue the known records. A wristband may be pulled away several times in a row."""
-    reached = set(known)
-    for write in sorted(writes, key=lambda write: decode_record(write.record).seq):
-        if _continues(write.record, reached):
-            reached.add(record_hash(write.record)[:HASH_PREFIX_BYTES])
-    return reached
-
-
-def _continues(record: bytes, known: Iterable[bytes]) -> bool:
-    fields = decode_record(record)
-    return fields.seq == 1 or any(is_parent(fields.parent, written) for written in known if written != BLANK)
