@@ -5,7 +5,8 @@ import pytest
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.reading import read_journal
 from gateway.settlement.journal.text import FINISHED, journal_verdict
-from tests.simulators.people.money import search
+from mesh.payments.views.night.lost_devices import lost_devices
+from tests.simulators.people.money import adjustments, closing, search
 from tests.simulators.people.money.excuses import Excuse
 from tests.simulators.people.money.festival import Assertion
 from tests.simulators.people.money.scenes import after
@@ -80,6 +81,16 @@ def test_organiser_bears_a_declined_top_up_at_a_traders_lost_till():
 )
 def test_till_that_closed_before_it_went_missing_is_lost_until_it_starts_again(story, lost):
     assert [device.name for device, _ in close(f"{story} hurried").lost_devices] == lost
+
+
+@pytest.mark.parametrize("clock", ["", "stop_clock@B"], ids=["right clock", "stopped clock"])
+@pytest.mark.parametrize(("end", "lost"), [("", ["Till B"]), ("find", [])], ids=["missing", "found"])
+def test_statements_and_summary_call_the_same_tills_lost(clock, end, lost):
+    with after(f"top_up buy@B end_event {clock} lose@B write_off {end}") as festival:
+        closing.gather(festival)
+        adjustments.assign_traders(festival)
+        stated = [name for statement in closing.trader_statements(festival) for name in statement.lost_devices]
+        assert stated == [device.name for device, _ in lost_devices(festival.office)] == lost
 
 
 @pytest.mark.parametrize(

@@ -25,9 +25,10 @@ from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
+from mesh.payments.views.night.clock_reports import ClockReports
 from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.lost_devices import lost_serials
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.night.sign_off import lost_serials
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.adjustments import adjustment_id, lapsed_gap_decision
 from mesh.payments.views.wristbands.gap_split import CountAs
@@ -57,7 +58,7 @@ def missing_tap_outcomes(holdings: Holdings, answers: Answers, only: Scope = Non
     if not rows.parts:
         return
     is_complete = not any(closing_obstacles(holdings))
-    lost = lost_serials(views, find_nights(views))
+    lost = lost_serials(views, find_nights(views), ClockReports(holdings))
     thefts = TheftTimes(holdings)
     for parts in rows.parts:
         first = parts[0]

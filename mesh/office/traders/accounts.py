@@ -18,8 +18,9 @@ from mesh.payments.entries.takings import TillNight
 from mesh.payments.entries.trader import Commission, Payment
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.deposit_returns import checked_nights, receipts_above_cap, unsold_returns_minor
+from mesh.payments.views.night.clock_reports import ClockReports
+from mesh.payments.views.night.lost_devices import lost_serials
 from mesh.payments.views.night.nights import current_night
-from mesh.payments.views.night.sign_off import lost_serials
 from mesh.payments.views.wristbands.caps import CapViolation
 from mesh.progress import track
 
@@ -47,7 +48,7 @@ class Accounts:
         self._reader = reader
         self._book = book
         self._last_night = current_night(reader.nights).number
-        self._lost_serials = lost_serials(reader.holdings.views, reader.nights)
+        self._lost_serials = lost_serials(reader.holdings.views, reader.nights, ClockReports(reader.holdings))
         self._lost_tills = find_lost_tills(reader.holdings, book)
         self._above_cap = receipts_above_cap(reader.holdings.views)
         self._checked_nights = checked_nights(reader.holdings.views)

@@ -6,8 +6,8 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import Role
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.lost_devices import lost_serials
 from mesh.payments.views.night.nights import current_night, find_nights
-from mesh.payments.views.night.sign_off import lost_serials
 from mesh.payments.views.night.undelivered import is_in_service
 from mesh.payments.views.tickets.credit import SignedLoad
 from mesh.payments.views.wristbands.replacements import with_predecessors

@@ -15,7 +15,7 @@ from mesh.payments.views.adjusting.unposted import Doubt
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.membership.returns import may_have_mac_key
 from mesh.payments.views.night.division import Night
-from mesh.payments.views.night.sign_off import lost_serials
+from mesh.payments.views.night.lost_devices import lost_serials
 from mesh.payments.views.settlement.approvals import is_used
 from mesh.payments.views.wristbands.gap_search import HistoryGap, is_trusted_but_aborted
 from mesh.payments.views.wristbands.witnesses import WriterProof

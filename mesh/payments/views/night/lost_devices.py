@@ -1,10 +1,10 @@
 """The readers and tills whose last entries may never arrive."""
 
 from collections.abc import Iterator, Sequence
-from functools import partial
 from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.core.chain import Genesis
 from mesh.core.kinds import SELLING, Lane
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.views.device_views import DeviceViews
@@ -12,7 +12,6 @@ from mesh.payments.views.night.clock_reports import ClockReports
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.night.sign_off import lost_serials
 
 
 class LostDevice(NamedTuple):
@@ -24,15 +23,37 @@ class LostDevice(NamedTuple):
 def lost_devices(holdings: Holdings) -> list[LostDevice]:
     """Return them by name."""
     views = holdings.views
-    nights = find_nights(views)
-    given_up = lost_serials(views, nights).union(_not_closed_since_write_off(views))
-    serials = {serial for serial in given_up if not _is_back_and_closed(holdings, nights, serial)}
+    serials = lost_serials(views, find_nights(views), ClockReports(holdings))
     lost = []
     for device in sorted(views.devices.all(), key=lambda device: (device.name, device.serial)):
         if device.serial in serials and device.roles & SELLING:
             logs = holdings.last_ms.keys() & views.closes.money_logs(device.serial)
             lost.append(LostDevice(device, max((holdings.last_ms[log_id] for log_id in logs), default=None)))
     return lost
+
+
+def lost_serials(views: DeviceViews, nights: Sequence[Night], clocks: ClockReports | None = None) -> set[int]:
+    """Return the devices that may have entries which never sync.
+
+    One that only rested for a night is not among them, nor one that was found and has closed since its write-off.
+    `clocks` need the logs. Without them, a device that came back with a stopped clock may still count as lost.
+    """
+    given_up = _given_up(views, nights).union(_not_closed_since_write_off(views))
+    return {serial for serial in given_up if not _is_back_and_closed(views, nights, clocks, serial)}
+
+
+def _given_up(views: DeviceViews, nights: Sequence[Night]) -> set[int]:
+    sign_offs = views.closes.sign_offs()
+    newest = {part.device.serial: part.close for night in nights for part in night.devices}
+    closed_ms = {serial: close.time_ms for serial, close in newest.items() if close and not close.by_manager}
+    given_up_ms = dict(sorted((one.body.serial, one.time_ms) for one in sign_offs if one.body.type is SignOffType.LOST))
+    found = {serial for serial, time_ms in given_up_ms.items() if closed_ms.get(serial, 0) > time_ms}
+    retired = {one.body.serial for one in sign_offs if one.body.type is SignOffType.RETIRED}
+    written_off = ((part, part.write_off) for night in nights for part in night.devices if part.write_off)
+    silent = {
+        part.device.serial for part, how in written_off if how.is_for_good or (part.has_opened and not part.close)
+    }
+    return {*views.trust.revocations.serials(), *({*given_up_ms, *silent} - found), *(retired - closed_ms.keys())}
 
 
 def _not_closed_since_write_off(views: DeviceViews) -> Iterator[int]:
@@ -42,12 +63,11 @@ def _not_closed_since_write_off(views: DeviceViews) -> Iterator[int]:
             yield body.serial
 
 
-def _is_back_and_closed(holdings: Holdings, nights: Sequence[Night], serial: int) -> bool:
+def _is_back_and_closed(views: DeviceViews, nights: Sequence[Night], clocks: ClockReports | None, serial: int) -> bool:
     """Return True if it has started since it was given up, and has itself closed all that it is known to have sold.
 
-    A device that had closed before it went missing signs no further close, so `lost_serials` never finds it.
+    A device that had closed before it went missing signs no further close, so only its start shows that it was found.
     """
-    views = holdings.views
     sign_offs = (entry for entry in views.closes.sign_offs() if entry.body.serial == serial)
     write_offs = [entry for entry in sign_offs if entry.body.type is SignOffType.LOST]
     if not write_offs or serial in views.trust.revocations:
@@ -57,11 +77,14 @@ def _is_back_and_closed(holdings: Holdings, nights: Sequence[Night], serial: int
     new_logs = (log_id for log_id in views.closes.logs(serial) if log_id not in write_off.body.heads)
     geneses = (views.closes.geneses[log_id] for log_id in new_logs)
     starts = (genesis for genesis in geneses if genesis.lane is Lane.CONTROL)
-    # A board without a battery clock has stood still while it was missing.
-    behind_ms = partial(ClockReports(holdings).behind_ms, has_restarted=True)
-    has_started_since = any(
-        start.time_ms + behind_ms(start.certificate, start.time_ms) > write_off.time_ms for start in starts
-    )
+    has_started_since = any(_started_ms(start, clocks) > write_off.time_ms for start in starts)
     parts = [part for night in nights if (part := night.part_of(serial)) is not None]
     close = parts[-1].close if parts else None
     return has_started_since and close is not None and not close.by_manager
+
+
+def _started_ms(start: Genesis, clocks: ClockReports | None) -> int:
+    """A board without a battery clock has stood still while it was missing."""
+    if clocks is None:
+        return start.time_ms
+    return start.time_ms + clocks.behind_ms(start.certificate, start.time_ms, has_restarted=True)

@@ -1,6 +1,5 @@
 """Draft a manager's decisions about devices and about the end of the event (docs/spec/night.md)."""
 
-from collections.abc import Sequence
 from itertools import islice
 
 from mesh.core.certificate import DeviceCertificate
@@ -9,7 +8,6 @@ from mesh.limits import KNOWN_HEADS_MAX
 from mesh.payments.entries.night import EVERY_NIGHT, WriteOffBody
 from mesh.payments.entries.night_mark import SignOff, SignOffType
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.record import DeviceRecord, merge_heads
 
@@ -37,24 +35,6 @@ def draft_sign_off(
     elif (part := nights[night - 1].part_of(device.serial)) is not None:
         heads |= dict.fromkeys(part.reopenings, 0)
     return SignOff(sign_off_type, device.serial, night, dict(islice(heads.items(), KNOWN_HEADS_MAX)), reason)
-
-
-def lost_serials(views: DeviceViews, nights: Sequence[Night]) -> set[int]:
-    """Return the devices that may have entries which never sync.
-
-    One that only rested for a night is not among them, nor one that was found and has closed since its write-off.
-    """
-    sign_offs = views.closes.sign_offs()
-    newest = {part.device.serial: part.close for night in nights for part in night.devices}
-    closed_ms = {serial: close.time_ms for serial, close in newest.items() if close and not close.by_manager}
-    given_up_ms = dict(sorted((one.body.serial, one.time_ms) for one in sign_offs if one.body.type is SignOffType.LOST))
-    found = {serial for serial, time_ms in given_up_ms.items() if closed_ms.get(serial, 0) > time_ms}
-    retired = {one.body.serial for one in sign_offs if one.body.type is SignOffType.RETIRED}
-    written_off = ((part, part.write_off) for night in nights for part in night.devices if part.write_off)
-    silent = {
-        part.device.serial for part, how in written_off if how.is_for_good or (part.has_opened and not part.close)
-    }
-    return {*views.trust.revocations.serials(), *({*given_up_ms, *silent} - found), *(retired - closed_ms.keys())}
 
 
 def sign_off_entries(sign_off: SignOff) -> list[tuple[Kind, bytes]]:
