@@ -1,4 +1,4 @@
-"""A till commits a torn credit once its wristband is replaced. That forks the history, but is no second chip."""
+"""A till commits a torn credit once its wristband is replaced. That forks the history, but proves no second chip."""
 
 import pytest
 
@@ -48,14 +48,16 @@ def test_top_up_on_a_copy_is_a_clone(story):
 REPLACED = "lose_wristband ask_at_till@B"
 TORN_OFFLINE = "top_up=50 copy partition@A top_up=50#4"
 CLONE_FIRST = "top_up=50 copy partition@A partition@C thief.buy@C=20 top_up=50#4"
-CHARGES = {
+COSTS = {
     "own payout beside a torn void": (
         "give_allowance return_cups buy@B void_sale@B!bcx pay_out lose_wristband refund_purchase ask_at_till",
-        0,
+        2_00,
     ),
-    "own purchase that the till knew": (ONE_CHIP["purchase before the replacement"], 0),
-    "own purchase that the till lacked": (ONE_CHIP["own purchase"], 0),
-    "only the finder's purchase": (f"{KEPT} partition@C buy@C=2 {REPLACED} thief.buy@C=5", 5_00),
+    "own purchase before the tear": (f"top_up=10 buy@C=5 partition@A top_up=50#4!bc {REPLACED}", 0),
+    "own purchase that the till knew": (ONE_CHIP["purchase before the replacement"], 5_00),
+    "own purchase that the till lacked": (ONE_CHIP["own purchase"], 5_00),
+    "own purchases above the cap": (f"top_up=50 partition@A top_up=5#4!bc buy@C=20 buy@C=20 {REPLACED}", 30_00),
+    "a finder's purchase too": (f"{KEPT} partition@C buy@C=2 {REPLACED} thief.buy@C=5", 7_00),
     "clone beside an ordinary top-up": (f"top_up=50 copy partition@C thief.buy@C=20 top_up {REPLACED}", 20_00),
     "clone beside a torn top-up that was seen": (
         f"{TORN_OFFLINE}!ac check_balance@B partition@C thief.buy@C=20 {REPLACED}",
@@ -63,34 +65,32 @@ CHARGES = {
     ),
     "clone before a torn top-up": (f"{CLONE_FIRST}!ac {REPLACED}", 20_00),
     "clone before a lost write": (f"{CLONE_FIRST}!bc {REPLACED}", 20_00),
-    # The next two leave the same entries.
-    "own purchase after a lost write": (f"{TORN_OFFLINE}!bc buy@C=20 {REPLACED}", 0),
-    "clone beside a torn top-up that nobody saw": (f"{TORN_OFFLINE}!ac thief.buy@C=20 {REPLACED}", 0),
+    "own purchase after a lost write": (f"{TORN_OFFLINE}!bc buy@C=20 {REPLACED}", 20_00),
+    "clone after a torn top-up": (f"{TORN_OFFLINE}!ac thief.buy@C=20 {REPLACED}", 20_00),
 }
 
 
-@pytest.mark.parametrize(("story", "cost"), CHARGES.values(), ids=CHARGES)
-def test_torn_credit_gets_no_own_spending_reimbursed(story, cost):
+@pytest.mark.parametrize(("story", "cost"), COSTS.values(), ids=COSTS)
+def test_venue_bears_the_spending_beside_a_torn_credit_up_to_the_cap(story, cost):
     with after(story) as event:
         closing.gather(event)
         plan = plan_closing(event.copy_office("Office", event.venue.office).as_holdings())
     assert sum(row.cost_minor for row in plan.outcomes) == cost
 
 
-@pytest.mark.parametrize("story", [story for story, _ in CHARGES.values()][:-1], ids=list(CHARGES)[:-1])
-def test_everyone_gets_the_right_amount(story):
-    outcome = run_history(parse_history(f"{story} hurried"))
-    assert not outcome.violations, f"\n{outcome}"
+@pytest.mark.parametrize("manager", ["hurried", ""], ids=["hurried", "informed"])
+@pytest.mark.parametrize("story", [story for story, _ in COSTS.values()], ids=COSTS)
+def test_no_guest_lacks_anything(story, manager):
+    outcome = run_history(parse_history(f"{story} {manager}"))
+    assert not outcome.violations and Excuse.UNREIMBURSED_THEFT not in outcome.excused, f"\n{outcome}"
 
 
 def test_purchase_after_an_unread_torn_credit_has_two_histories():
-    """The write was lost and the guest buys, or it arrived and a clone buys. The manager can name the second."""
+    """The write was lost and the guest buys, or it arrived and a clone buys."""
     evidence = []
-    for story, _ in list(CHARGES.values())[-2:]:
-        with after(story) as event:
+    for name in ("own purchase after a lost write", "clone after a torn top-up"):
+        with after(COSTS[name][0]) as event:
             closing.gather(event)
             cards = event.office.views.cards
             evidence.append([(cards.taps(card), cards.sightings.records(card)) for card in sorted(cards.cards())])
     assert evidence[0] == evidence[1]
-    outcome = run_history(parse_history(story))
-    assert not outcome.violations and Excuse.UNREIMBURSED_THEFT not in outcome.excused, f"\n{outcome}"

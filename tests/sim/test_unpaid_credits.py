@@ -276,11 +276,13 @@ def test_lost_tills_torn_top_up_has_two_histories():
     assert evidence[0] == evidence[1]
 
 
-def test_write_of_a_till_that_stopped_with_it_open_has_two_histories():
-    """The torn write reached the chip. Or the till reopened unseen, and the guest paid again and lacks that."""
+@pytest.mark.parametrize("tills", [OWN_TILLS, ""], ids=["organiser's", "trader's"])
+@pytest.mark.parametrize(("amount", "doubted"), [(20, 20), (40, 30)], ids=["within the cap", "above the cap"])
+def test_write_of_a_till_that_stopped_with_it_open_has_two_histories(amount, doubted, tills):
+    """The torn write reached the chip. Or the till reopened unseen, and the guest paid again. The count decides."""
     evidence = []
-    for tear, later in (("!ac", ""), ("!bc", "top_up@B=20")):
-        with after(f"top_up top_up@B=20#4{tear}") as festival:
+    for tear, later, counted in (("!ac", "", 0), ("!bc", f"top_up@B={amount}", doubted)):
+        with after(f"{tills} top_up top_up@B={amount}#4{tear}") as festival:
             till = festival.devices[1]
             till.close_night()
             festival.venue.sync()
@@ -289,7 +291,9 @@ def test_write_of_a_till_that_stopped_with_it_open_has_two_histories():
             play(festival, f"{later} lose@B buy@C=2")
             confirm_and_count(festival)
             evidence.append(known_records(festival))
-            assert (posted_for_gaps(festival), payable(festival)) == ((0, 20), 28)
+            assert payable(festival) == 8 + amount + doubted
+            play(festival, "confirm_outcomes")
+            assert payable(festival) == 8 + amount + counted
     assert evidence[0] == evidence[1]
 
 

@@ -9,7 +9,6 @@ from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind
-from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.register.sales import product_names
 from mesh.payments.views.wristbands.account import WristbandAccount
@@ -41,12 +40,6 @@ class LedgerCases:
 
     def doubts(self, card: bytes) -> Doubts:
         return NO_DOUBTS
-
-    def sighted(self, card: bytes) -> frozenset[bytes]:
-        return frozenset()
-
-    def may_precede_tear(self, card: bytes, tap: Transaction, credit: Transaction) -> bool:
-        return False
 
     def is_replaced_by_override(self, card: bytes) -> bool:
         return False

@@ -21,6 +21,7 @@ from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, listed_top_u
 from mesh.payments.views.wristbands.adjustments import second_subject
 from mesh.payments.views.wristbands.gap_search import HistoryGap
 from mesh.payments.views.wristbands.gap_split import CountAs, GapSplit, split_gap, split_returns
+from mesh.payments.views.wristbands.replacements import guests_cap_minor
 
 
 class GapDrafter:
@@ -129,12 +130,21 @@ class GapDrafter:
                 return True
         return False
 
-    def is_torn_top_up_within(self, gap: HistoryGap, torn: UnfinishedTopUp) -> bool:
-        """Return True if a torn top-up is among a gap's credits, since no till can have taken another payment."""
+    def torn_within_minor(self, gap: HistoryGap, torn: UnfinishedTopUp) -> int:
+        """Return how much of a gap's credits to take for the write of a torn top-up, and not for another payment."""
         amount_minor = torn.tap.amount_minor
-        if gap.writes == 1:
-            is_same = torn.till in gap.witness.writers and gap.change_minor == amount_minor and not torn.is_ticket
-            return is_same and not self._writers.is_finished(torn.till.serial) and self._is_left_open(torn)
+        if gap.writes > 1:
+            return amount_minor if self._includes_top_up(gap, amount_minor) else 0
+        is_same = torn.till in gap.witness.writers and gap.change_minor == amount_minor and not torn.is_ticket
+        if not is_same or self._writers.is_finished(torn.till.serial) or not self._is_left_open(torn):
+            return 0
+        # The till may have restarted unseen, and taken that amount again. The venue bears this doubt up to the cap.
+        config = self._views.venue.document()
+        cap_minor = 0 if config is None else guests_cap_minor(self._views.cards, gap.card, config.caps.copy_minor)
+        return max(0, amount_minor - cap_minor)
+
+    def _includes_top_up(self, gap: HistoryGap, amount_minor: int) -> bool:
+        """Return True if a torn top-up is among a gap's credits, since no till can have taken another payment."""
         if self._writers.has_lost(Role.TILL):
             return False
         if gap.amounts.credited_minor == amount_minor:

@@ -103,8 +103,9 @@ class TapSearch:
         wanted = (repeat for repeat in repeats if with_posted or repeat.draft.subject not in posted)
         for repeat in (*wanted, *self._drafter.withdraw_repeats(card)):
             yield replace(repeat, draft=superseding(account, repeat.draft))
-        if torn and (within := self._find_torn_write(gaps, torn)):
-            gaps = [_without_credit(gap, torn.tap.amount_minor) if gap is within else gap for gap in gaps]
+        repeatable_minor = 0
+        if torn:
+            gaps, repeatable_minor = self._without_torn_write(gaps, torn)
         remaining = _drop_aborts_and_balance_syncs(
             gaps, _chip_shortfall_minor(account), is_credited=self._credits_syncs
         )
@@ -121,15 +122,22 @@ class TapSearch:
             first = replace(first, balance_sync_minor=0 if self._credits_syncs else sync_minor)
             for found in (replace(first, may_be_payout=may_be_payout), *others):
                 credited_minor -= max(0, found.draft.top_ups_minor)
-                unpaid_minor = _maybe_unpaid_minor(found.draft, sync_minor, torn)
+                unpaid_minor = _maybe_unpaid_minor(found.draft, sync_minor, repeatable_minor)
                 yield replace(found, draft=superseding(account, found.draft), maybe_unpaid_minor=unpaid_minor)
         for txn in self._in_suspense(account):
             if with_posted or txn.written not in posted:
                 yield self._draft_untrusted(card, account, txn)
 
-    def _find_torn_write(self, gaps: Iterable[HistoryGap], torn: UnfinishedTopUp) -> HistoryGap | None:
-        """A torn top-up has an adjustment of its own, so the gap that has its write must not post it again."""
-        return next((gap for gap in gaps if self._drafter.is_torn_top_up_within(gap, torn)), None)
+    def _without_torn_write(self, gaps: list[HistoryGap], torn: UnfinishedTopUp) -> tuple[list[HistoryGap], int]:
+        """A torn top-up has an adjustment of its own, so the gap that has its write must not post it again.
+
+        Also return how much of it the gaps may still repeat.
+        """
+        for within in gaps:
+            if left_out_minor := self._drafter.torn_within_minor(within, torn):
+                gaps = [_without_credit(gap, left_out_minor) if gap is within else gap for gap in gaps]
+                return gaps, torn.tap.amount_minor - left_out_minor or torn.tap.amount_minor
+        return gaps, torn.tap.amount_minor
 
     def _witnesses(self, card: bytes) -> list[WitnessedRecord]:
         """Add what revoked devices saw after their cutoff, if a trusted device signed it: no thief can forge that."""
@@ -340,9 +348,8 @@ def _may_sync_balance(gap: HistoryGap, shortfall_minor: int) -> bool:
     return is_at_till and shortfall_minor > 0 and gap.amounts.credited_minor == shortfall_minor
 
 
-def _maybe_unpaid_minor(draft: ManagerAdjustment, sync_minor: int, torn: UnfinishedTopUp | None) -> int:
+def _maybe_unpaid_minor(draft: ManagerAdjustment, sync_minor: int, torn_minor: int) -> int:
     """Return the part of a gap's top-ups that may be a balance sync, or the write or sync of a torn top-up."""
-    torn_minor = torn.tap.amount_minor if torn else 0
     return next((minor for minor in (sync_minor, torn_minor) if 0 < minor <= draft.top_ups_minor), 0)
 
 

@@ -6,8 +6,7 @@ from functools import cache, cached_property, partial
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.payments.entries.tap_body import TapBody, decode_tap
-from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
-from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.entries.transaction import Transaction
 from mesh.payments.remedies import advise
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.holdings import Holdings
@@ -69,14 +68,6 @@ class HeldCases:
     def doubts(self, card: bytes) -> Doubts:
         misdated = find_misdated(self.holdings, self._times, card)
         return misdated._replace(on_copies=find_hidden_forks(self._cards, card))
-
-    def sighted(self, card: bytes) -> frozenset[bytes]:
-        return frozenset(record_hash(sealed)[:HASH_PREFIX_BYTES] for sealed in self._cards.sightings.records(card))
-
-    def may_precede_tear(self, card: bytes, tap: Transaction, credit: Transaction) -> bool:
-        tear = self._times.stamp(card, credit)
-        is_logged = tear.time_ms < self._cards.time_ms(card, credit)
-        return is_logged and self._times.may_follow(tear, self._times.stamp(card, tap))
 
     def is_replaced_by_override(self, card: bytes) -> bool:
         return is_replaced_by_override(self._cards, card, self._unapproved)

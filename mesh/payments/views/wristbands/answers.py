@@ -23,7 +23,6 @@ from mesh.payments.views.wristbands.reissues import latest_review
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced, guests_cap_minor
 from mesh.payments.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_closure, draft_decision
-from mesh.payments.views.wristbands.torn_credits import find_chips
 from mesh.payments.views.wristbands.use_after_block import UseAfterBlock
 
 
@@ -150,14 +149,12 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
         return min(reimbursable_minor(case.account, [tap for tap in taps if tap.written in own]) for own in histories)
 
     records = frozenset(record for branch in case.branches for record in branch.records)
-    chips = find_chips(source, case)
-    left_out |= {branch.first_record for branch in chips.torn} - case.account.disputed
-    if chips.is_single:
-        # The only chip was the guest's until its replacement. Keeping its branch would keep a finder's taps too.
-        left_out |= records - finders - _finders_taps(source, case, replaced)
-    copies = chips.torn if chips.is_single else chips.shown
+    # A torn credit is committed after the replacement, but is no finder's. Even if nobody has read it, it may have been
+    # on the guest's chip while a clone made the other taps, so it is a history like any other.
+    left_out |= {credit.written for credit in case.conflict.late_credits} - case.account.disputed
+    copies = [branch for branch in case.branches if not branch.is_reissue]
     kept = case.guest_branch or min(copies, key=lambda branch: (_may_be_torn(branch), bought_minor(branch)))
-    if case.guest_branch is None and (found := _finders_taps_on(source, case, kept, replaced)):
+    if case.guest_branch is None and (found := _finders_taps_on(source, case, kept, replaced) - left_out):
         # A decision credits nothing on the kept branch, so the finder's taps would use up the clone's reimbursement.
         left_out |= set(kept.records) - found
         kept = untapped_branch(source, case.account, case.conflict.facts[0])

@@ -88,14 +88,6 @@ class CaseSource(Protocol):
         """Return the other reasons to think that a tap was not the owner's, if this source has the evidence."""
         ...
 
-    def sighted(self, card: bytes) -> frozenset[bytes]:
-        """Return the records that a register has logged as being on a chip, even if their taps have arrived since."""
-        ...
-
-    def may_precede_tear(self, card: bytes, tap: Transaction, credit: Transaction) -> bool:
-        """Return True if a till logged when it tore this credit, and the tap is not reliably later than that."""
-        ...
-
     def is_replaced_by_override(self, card: bytes) -> bool:
         """Return True if this source knows that a manager's PIN stood in for the ledger's approval of its reissue."""
         ...

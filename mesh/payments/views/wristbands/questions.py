@@ -15,7 +15,6 @@ from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.other_hands import case_before
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced, guests_cap_minor, replacements, with_successors
-from mesh.payments.views.wristbands.torn_credits import find_chips
 from mesh.payments.views.wristbands.use_after_block import UseAfterBlock, find_use_after_block
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
@@ -108,8 +107,7 @@ def questions_of(source: CaseSource, card: bytes) -> list[Question]:
         if case.is_use_after_reissue:
             is_open = case.resolution is None or needs_charge
             questions.append(Question(Topic.REPLACEMENT, card, case, _REPLACEMENT_OPTIONS, is_open))
-    others = (case for case in cases if not (case.is_double_reissue or case.is_use_after_reissue))
-    questions += [_ask_about_clone(source, case) for case in others]
+    questions += [_ask_about_clone(case) for case in cases if not (case.is_double_reissue or case.is_use_after_reissue)]
     is_overdrawn_without_case = replaced is not None and replaced.shortfall_minor > 0 and not cases
     can_refund_cash = charged_cash_minor(cards, card) > 0 and not any(case.is_use_after_reissue for case in cases)
     needs_question = needs_charge or is_overdrawn_without_case or can_refund_cash
@@ -170,16 +168,14 @@ def _ask_which_replacement(cards: Wristbands, case: DoubleSpendCase) -> Question
     return Question(Topic.DOUBLE_REISSUE, case.card, case, options, is_open)
 
 
-def _ask_about_clone(source: CaseSource, case: DoubleSpendCase) -> Question:
+def _ask_about_clone(case: DoubleSpendCase) -> Question:
     options = _CLONE_OPTIONS | {
         branch.name: f"Only history {number} ({branch.taps[0].device}) is the guest's: reimburse the rest"
         for number, branch in enumerate(case.branches, start=1)
         if not branch.is_reissue
     }
-    if not case.conflict.is_clone:  # There is only one chip, and so no cheapest history to choose.
+    if not case.conflict.is_clone:  # There may be only one chip, and so no cheapest history to choose.
         options[Choice.REIMBURSE] = _("Someone else's: reimburse it up to the cap")
-    if find_chips(source, case).is_single:
-        options[Choice.REIMBURSE] = _REPLACEMENT_OPTIONS[Choice.BY_TIME]
     if case.is_refused:
         options = {Choice.GUEST: options[Choice.GUEST], **options}
     return Question(Topic.CLONE, case.card, case, options, is_open=case.resolution is None)

@@ -118,6 +118,9 @@ def _check_payments(festival: Festival, tolerance: Tolerance, guest: Guest) -> N
     message = f"{guest.name} has turned {euros(gained)} of an allowance into money"
     # A lost or stolen till's payout of own money is paid again.
     repaid = Margin.of_amounts(tolerance.unproven(deal for deal in payments if deal.cents < 0))
+    # So is one that the standard outcomes take for a clone's.
+    paid_out = -total(deal for deal in guest.of(Flow.MONEY) if deal.cents < 0)
+    repaid += Excuse.BENEFIT_OF_THE_DOUBT.up_to(min(paid_out, tolerance.for_presumptions(guest).bounds.high))
     doubt = Excuse.UNFORESEEABLE.up_to(excused) + repaid + tolerance.for_lost_allowances(guest)
     festival.require_at_most(gained, doubt, Assertion.ALLOWANCE_KEPT, guest.name, message)
 

@@ -304,7 +304,16 @@ class HurriedTolerance(Tolerance):
     def _is_in_doubt(self, deal: Deal, band: Wristband) -> bool:
         is_lost = band.is_replaced or band.is_reported
         is_misdated = is_lost and self._festival.has_stopped_clock
-        return band.is_copied or deal.is_after_report or deal.is_after_replacement or is_misdated
+        is_late = deal.is_after_report or deal.is_after_replacement
+        return band.is_copied or is_late or is_misdated or self._follows_lost_write(deal, band)
+
+    def _follows_lost_write(self, deal: Deal, band: Wristband) -> bool:
+        """A torn credit that is committed for a replacement may have reached the chip. The deal is then a clone's."""
+        counters = self._festival.counters
+        counted = self._festival.office.views.cards.account(counters.cards[band]).counted
+        committed = filter(None, (counters.deals.get(tap.tap_id) for tap in counted))
+        unwritten = (one for one in committed if one.wristband is band and one.amount > 0 and not one.states)
+        return band.is_replaced and any(one.begun < deal.begun for one in unwritten)
 
     def forgeries(self, deals: Iterable[Deal]) -> Doubted:
         return {deal: Excuse.FORGERY for deal in deals if deal.flow is Flow.FORGERY and deal.place in self._places}
