@@ -1,12 +1,15 @@
 """Writes at lost devices that may have moved no money count once, or at the venue's expense (spec/adjustments.md)."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
+from mesh.office.adjustments.manual import Party, PartyType, plan_correction
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.office.traders.book import TraderBook
+from mesh.office.traders.figures import amount_due
 from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
@@ -350,6 +353,7 @@ def test_gap_after_a_fork_has_two_histories():
             confirm_and_count(festival)
             evidence.append(known_records(festival))
             assert (posted_for_gaps(festival), payable(festival)) == ((9, 20), 56)
+        close(f"{story} hurried")
     assert evidence[0] == evidence[1]
 
 
@@ -402,13 +406,21 @@ def test_no_check_renews_the_limits_after_a_missing_write():
 
 
 def test_sale_in_the_place_of_a_clones_has_two_histories():
-    """A clone buys for 5.00 while the lost till sells for 14.00, or the guest does before it sells for 9.00."""
+    """A clone buys for 5.00 while the lost till sells for 14.00, or the guest does before it sells for 9.00.
+
+    Nothing shows a clone, so only a correction gives the trader the rest.
+    """
     evidence = []
     for taps in (f"copy thief.buy@C=5 {MIXED_AT_B}", "buy@C=5 top_up@B=20 buy@B=7 buy@B=2 lose@B"):
         with after(f"top_up=50 buy partition@B partition@C {taps} check_balance") as festival:
             confirm_and_count(festival)
             evidence.append(known_records(festival))
             assert (posted_for_gaps(festival), payable(festival)) == ((9, 20), 46)
+            assert not any(festival.office.views.cards.all_conflicts())
+            parties = {"source": Party(PartyType.VENUE), "target": Party(PartyType.TRADER, "Till B")}
+            assert festival.adjust("adjust correct", partial(plan_correction, amount="5", note="order pad", **parties))
+            due = {statement.trader: amount_due(statement.amounts) for statement in closing.trader_statements(festival)}
+            assert (due["Till B"], payable(festival)) == (14_00 - 20_00, 46)
     assert evidence[0] == evidence[1]
 
 

@@ -30,6 +30,7 @@ from mesh.office.closing.carry_over import carry_over_outcomes
 from mesh.office.closing.cases import case_outcomes
 from mesh.office.closing.cups_after_cutoff import cup_outcomes
 from mesh.office.closing.held_balances import stale_outcomes, stand_in_outcomes, ticket_outcomes
+from mesh.office.closing.hidden_sales import hidden_sales_outcomes
 from mesh.office.closing.interrupted_taps import interrupted_tap_outcomes
 from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, guest_items
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
@@ -76,6 +77,7 @@ _AFTER_THE_END: Final[Sequence[_Drafter]] = (
     reservation_outcomes,
     unpaid_credit_outcomes,
     case_outcomes,
+    hidden_sales_outcomes,
     ticket_outcomes,
     carry_over_outcomes,
     cup_outcomes,

@@ -120,7 +120,8 @@ class TapSearch:
             first, *others = self._drafter.draft_gap(gap.from_own_history(), credited_minor)
             may_be_payout = first.draft.sales_minor > 0 and _may_empty_account(gap, _chip_excess_minor(account, gaps))
             first = replace(first, balance_sync_minor=0 if self._credits_syncs else sync_minor)
-            for found in (replace(first, may_be_payout=may_be_payout), *others):
+            first = replace(first, may_be_payout=may_be_payout, hidden_minor=gap.from_own_history().hidden_minor)
+            for found in (first, *others):
                 credited_minor -= max(0, found.draft.top_ups_minor)
                 unpaid_minor = _maybe_unpaid_minor(found.draft, sync_minor, repeatable_minor)
                 yield replace(found, draft=superseding(account, found.draft), maybe_unpaid_minor=unpaid_minor)

@@ -58,6 +58,8 @@ class UnpostedTaps:
     """True if the draft has sales that may be the payout of an account which had less than its chip."""
     cancelled_minor: int = 0
     """The debits that the venue bears instead of the guest, because they may have been cancelled."""
+    hidden_minor: int = 0
+    """Sales that the draft lacks if the gap continues another copy of the wristband."""
 
     @property
     def nights(self) -> range:

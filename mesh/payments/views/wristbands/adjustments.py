@@ -75,6 +75,18 @@ def second_subject(record: bytes) -> bytes:
     return hashlib.sha256(record).digest()[:HASH_PREFIX_BYTES]
 
 
+def hidden_sales_subject(record: bytes) -> bytes:
+    """Likewise, for the sales that a clone may hide in that gap."""
+    return second_subject(second_subject(record))
+
+
+def hidden_sales_cost_minor(account: WristbandAccount) -> int:
+    """Return what the venue bears for such sales. That counts towards the cap on copies."""
+    bodies = [signed.body for signed in account.adjustments if signed.body.gap is not None]
+    subjects = {hidden_sales_subject(body.subject) for body in bodies}
+    return sum(body.venue_cost_minor for body in bodies if body.subject in subjects)
+
+
 def _without_lapsed_deposits(effective: Collection[SignedAdjustment]) -> list[SignedAdjustment]:
     """The second part of an unfinished void or refund counts only with the first, which names the tap."""
     unfinished = [signed.body for signed in effective if signed.body.gap == UNFINISHED_TOP_UP]

@@ -27,6 +27,7 @@ from mesh.payments.views.wristbands.gaps import (
     known_record,
     overstated_fall,
     record_before,
+    rival_debits,
     without_disowned,
 )
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
@@ -67,6 +68,8 @@ class HistoryGap:
     """What `change_minor` lacks, if the last record rules out the clone's record from which it is measured."""
     own_history_minor: tuple[int, int] = (0, 0)
     """What the change and the counted debits gain if the gap follows the history that was named as the guest's."""
+    rival_debits_minor: int = 0
+    """The most that the debits can be, whichever known copy the gap continues."""
 
     def from_own_history(self) -> HistoryGap:
         change_minor, debits_minor = self.own_history_minor
@@ -82,6 +85,11 @@ class HistoryGap:
         if self.amounts.credited_minor is not None:
             return self.amounts.credited_minor
         return max(0, self.change_minor + self.counted_debits_minor)
+
+    @property
+    def hidden_minor(self) -> int:
+        """The further debits that the gap has if it continues another copy than it is measured from."""
+        return max(0, self.rival_debits_minor - (self.credit_minor - self.change_minor))
 
     @property
     def data(self) -> bytes:
@@ -198,7 +206,23 @@ def search_history(
             counted_debits_minor=counted_debits(record, branch) if location.extent.first_seq < record.seq else 0,
             overstated_minor=overstated_fall(record, branch),
             own_history_minor=_measure_own_history(account, witness, record, branch),
+            rival_debits_minor=_measure_rivals(account, witness, record, corroborated),
         )
+
+
+def _is_disowned(account: WristbandAccount, witness: WitnessedRecord, end: KnownRecord) -> bool:
+    return end.hash in account.disputed or (witness.tap is not None and witness.tap.written in account.disputed)
+
+
+def _measure_rivals(
+    account: WristbandAccount, witness: WitnessedRecord, end: KnownRecord, known: Collection[KnownRecord]
+) -> int:
+    """A gap that the guest has disowned continues a disputed record, and any other gap does not."""
+    if not account.conflicts or not rules_of(account.rules).attributes_lost_taps:
+        return 0
+    is_disowned = _is_disowned(account, witness, end)
+    debits = rival_debits(end, known).items()
+    return max((minor for start, minor in debits if (start in account.disputed) == is_disowned), default=0)
 
 
 def _measure_own_history(
@@ -209,8 +233,7 @@ def _measure_own_history(
     The standard outcome only guesses that the cheapest history is the guest's. So this applies only if the guest's is
     the poorer one by its spending, and not by the other one's top-ups, which takes a person's decision.
     """
-    is_disowned = end.hash in account.disputed or (witness.tap is not None and witness.tap.written in account.disputed)
-    if is_disowned or not account.disputed or not rules_of(account.rules).attributes_lost_taps:
+    if _is_disowned(account, witness, end) or not account.disputed or not rules_of(account.rules).attributes_lost_taps:
         return 0, 0
     own = without_disowned(end, branch, account.disputed)
     fall_minor, own_fall_minor = (balance_fall(end, known) - overstated_fall(end, known) for known in (branch, own))

@@ -13,6 +13,7 @@ renewed. The totals of a *gap* between two known records therefore follow from t
 * Writes after the last known record leave no gap and cannot be detected.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -139,6 +140,43 @@ def overstated_fall(shown: KnownRecord, known: Collection[KnownRecord]) -> int:
     # It would take a further copy for the gap to begin at a record that has another child.
     childless = [record for record in fitting if not any(is_parent(other.parent, record.hash) for other in known)]
     return before.balance - max((record.balance for record in childless or fitting), default=before.balance)
+
+
+def rival_debits(shown: KnownRecord, known: Collection[KnownRecord]) -> dict[bytes, int]:
+    """Map the last record of each copy that can have led to `shown` to the debits which the gap would then have.
+
+    Below, the gap has three writes for 11.00 after the first copy's record, or two for 4.00 after the second's:
+
+    >>> issued = KnownRecord(b"a" * 16, seq=1, balance=5000, spent=0, parent=NO_PARENT)
+    >>> first = KnownRecord(b"b" * 16, seq=2, balance=4500, spent=500, parent=b"a" * 8)
+    >>> twin = KnownRecord(b"c" * 16, seq=2, balance=4000, spent=1000, parent=b"a" * 8)
+    >>> second = KnownRecord(b"d" * 16, seq=3, balance=3800, spent=1200, parent=b"c" * 8)
+    >>> shown = KnownRecord(b"f" * 16, seq=5, balance=3400, spent=1600, parent=b"e" * 8)
+    >>> rival_debits(shown, [issued, first, twin, second, shown])[first.hash]
+    1100
+    """
+    by_seq = defaultdict[int, list[KnownRecord]](list)
+    for record in (BLANK_WRISTBAND, *known):
+        by_seq[record.seq].append(record)
+
+    def has_parent(record: KnownRecord) -> bool:
+        return any(is_parent(record.parent, other.hash) for other in by_seq[record.seq - 1])
+
+    def is_last_of_copy(record: KnownRecord) -> bool:
+        is_continued = any(is_parent(other.parent, record.hash) for other in by_seq[record.seq + 1])
+        return len(by_seq[record.seq]) > 1 and not is_continued
+
+    if has_parent(shown):
+        return {}
+    # An earlier gap has the same doubt, and a copy can have continued with only one of the two.
+    first_seq = max((record.seq for record in known if record.seq < shown.seq and not has_parent(record)), default=0)
+    debits = {}
+    for start in (record for record in known if first_seq <= record.seq < shown.seq - 1 and is_last_of_copy(record)):
+        # Only a gap's first write can renew the limits.
+        spent_before = {start.allowance_seq: start.spent, start.seq: 0}.get(shown.allowance_seq)
+        if spent_before is not None and shown.spent - spent_before >= max(0, start.balance - shown.balance):
+            debits[start.hash] = shown.spent - spent_before
+    return debits
 
 
 def without_disowned(

@@ -12,6 +12,7 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.adjustments import hidden_sales_cost_minor
 from mesh.payments.views.wristbands.cancelled_credits import cancelled_on_chip_minor
 from mesh.payments.views.wristbands.late_purchases import deducted_by_ledger, find_late_purchases
 from mesh.payments.views.wristbands.reimbursements import reimbursed_minor
@@ -74,6 +75,7 @@ def held_back_minor(cards: Wristbands, card: bytes) -> int:
 def guests_cap_minor(cards: Wristbands, card: bytes, cap_minor: int) -> int:
     """Return what the guest's other wristbands have left of the cap on copies, so that no replacement renews it."""
     chain = {*with_predecessors(cards, card), *with_successors(cards, [card], b"")}
+    cap_minor -= sum(hidden_sales_cost_minor(cards.account(member)) for member in chain)
     for other in chain - {card}:
         cap_minor -= reimbursed_minor(cards.account(other))
         replaced = assess_replaced(cards, other)

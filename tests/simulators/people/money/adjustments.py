@@ -11,10 +11,17 @@ from mesh.office.adjustments.manual import Party, PartyType, plan_cancellation, 
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.office.adjustments.purpose import NO_TAP
+from mesh.office.closing.hidden_sales import hidden_sales_outcomes
+from mesh.office.closing.outcome import Answers
 from mesh.office.traders.book import Trader, TraderBook
 from mesh.office.traders.drafts import draft_assignment, draft_payment, name_trader
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
+from mesh.payments.entries.manager_adjustment import (
+    UNFINISHED_TOP_UP,
+    ManagerAdjustment,
+    Reason,
+    decode_manager_adjustment,
+)
 from mesh.payments.entries.trader import Commission
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, key_id, record_hash
@@ -22,7 +29,7 @@ from mesh.payments.views.adjusting.unposted import Doubt, Verdict
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.wristbands.adjustments import adjustment_id, second_subject
+from mesh.payments.views.wristbands.adjustments import adjustment_id, hidden_sales_subject, second_subject
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
 from mesh.payments.views.wristbands.payouts import paid_out_minor
@@ -316,14 +323,39 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
 
 
 def _note_hidden_fork(festival: Festival, writes: list[Deal], taps: list[Deal]) -> None:
-    """A gap begins after a copy's record if the write with that counter is lost. No data tells the two apart."""
+    """A gap begins after a copy's record if the write with that counter is lost, and nothing shows the fork."""
     office = festival.venue.office.name
     skipped = writes[-1].previous if len(writes) > 1 else None
     if skipped is None or festival.venue.knowledge.knows(office, skipped.moment):
         return
-    for deal in taps:
-        if deal is not skipped and deal.states and deal.states[-1].writes == skipped.states[-1].writes:
-            deal.is_guessed = skipped.is_guessed = True
+    start = skipped
+    while start.previous is not None and not festival.venue.knowledge.knows(office, start.moment):
+        start = start.previous
+    if any(festival.venue.knowledge.knows(office, deal.moment) for deal in _twins(start, taps)):
+        return
+    for deal in _twins(skipped, taps):
+        deal.is_guessed = skipped.is_guessed = True
+
+
+def _twins(write: Deal, taps: list[Deal]) -> list[Deal]:
+    """Return the writes to other copies that have the same counter."""
+    return [tap for tap in taps if tap is not write and tap.states and tap.states[-1].writes == write.states[-1].writes]
+
+
+def decide_hidden_sales(festival: Festival) -> None:
+    """The guest says whether the lost register has sold more than its gap was posted for."""
+    office = festival.venue.office.name
+    for row in list(hidden_sales_outcomes(festival.office, Answers())):
+        gap = decode_manager_adjustment(row.entries[0][1])
+        taps = [deal for deal in festival.truth.deals() if festival.counters.cards.get(deal.wristband) == row.card]
+        skipped = next((deal.previous for deal in writes_of(gap, taps)[-1:]), None)
+        is_hidden = skipped is not None and not festival.venue.knowledge.knows(office, skipped.moment)
+        choice = "reject" if not is_hidden else "guest" if skipped.by_owner else "venue"
+        festival.story.append(f"Office chooses '{choice}': {row.detail}")
+        (decided,) = (
+            one for one in hidden_sales_outcomes(festival.office, Answers(changes={row.id: choice})) if one.id == row.id
+        )
+        festival.venue.publish(Kind.MANAGER_ADJUSTMENT, *(body for _, body in decided.entries))
 
 
 def _vouch_for_moves(festival: Festival, doubted: list[Deal]) -> None:
@@ -394,6 +426,7 @@ def writes_of(adjustment: ManagerAdjustment, taps: list[Deal]) -> list[Deal]:
     written = {record_hash(one.states[-1].data[:RECORD_BYTES])[:HASH_PREFIX_BYTES]: one for one in taps if one.states}
     if adjustment.top_ups_minor > 0 and adjustment.gap and adjustment.gap.first_seq == adjustment.gap.last_seq:
         written |= {second_subject(record): one for record, one in written.items()}  # A cancelled top-up's repeat.
+    written |= {hidden_sales_subject(record): one for record, one in written.items()}
     deal, writes = written.get(adjustment.subject), []
     while deal is not None and adjustment.gap is not None and deal.states[-1].writes >= adjustment.gap.first_seq:
         writes.append(deal)

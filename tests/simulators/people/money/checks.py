@@ -272,7 +272,8 @@ def _check_guest(
     message = f"the venue kept {euros(kept)} of {guest.name}'s money, and the summary has {named}"
     forged = Margin.of_amounts({**tolerance.cancelled_in_doubt(guest.deals), **tolerance.forgeries(guest.deals)})
     difference = expired + unloaded - lost - kept
-    festival.require_within(difference, doubt + forged, Assertion.DIFFERENCE_NAMED, guest.name, message)
+    oversold = -tolerance.oversold_beside_clones(guest.deals)
+    festival.require_within(difference, doubt + forged + oversold, Assertion.DIFFERENCE_NAMED, guest.name, message)
 
     excused = -doubt + tolerance.for_thefts(guest)
     excused += Excuse.NEVER_CLAIMED.up_to(tolerance.unexpired(guest))
@@ -283,7 +284,7 @@ def _check_guest(
     message = f"{guest.name} is still owed {euros(owed)}, with {named}"
     festival.require_at_most(owed, excused, Assertion.GUEST_WHOLE, guest.name, message)
     # Money that the venue kept and that the summary omits counts even if a theft could excuse as much.
-    omitted = (doubt + forged).without_lost_devices.low - difference
+    omitted = (doubt + forged + oversold).without_lost_devices.low - difference
     return max(0, owed - excused.without_lost_devices.high, min(owed, omitted))
 
 

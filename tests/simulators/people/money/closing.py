@@ -129,6 +129,7 @@ def _overlook_mistyped_top_ups(festival: Festival) -> None:
 def _decide_cases_and_tickets(festival: Festival) -> None:
     cases.decide_open_cases(festival)
     adjustments.post_missing_taps(festival, _NO_STEP)  # A gap may begin on the history that was just named.
+    adjustments.decide_hidden_sales(festival)
     festival.venue.sync()
     summary = closing_summary(festival.venue.ledger)
     if summary.uncharged_credit_minor or summary.has_obsolete_charge:

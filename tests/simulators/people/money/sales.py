@@ -31,7 +31,8 @@ def check_sales(festival: Festival, tolerance: Tolerance, journal: EventJournal)
 
     takings = ledger.reports.takings().total()
     sold = _price(sales) - tolerance.taken_for_payouts()
-    expect("the sales", takings.turnover_minor, sold, doubt + tolerance.voids_taken_for_top_ups())
+    oversold = tolerance.oversold_beside_clones(truth.deals())
+    expect("the sales", takings.turnover_minor, sold, doubt + tolerance.voids_taken_for_top_ups() + oversold)
     # A lost till's credit counts as a top-up, whoever its trader is.
     as_top_ups = {deal: excuse for deal, excuse in tolerance.for_drawers().items() if deal in credited}
     misplaced = Margin.of_sizes(as_top_ups | tolerance.for_organiser()) + tolerance.credits_taken_for_top_ups(credited)
@@ -48,7 +49,8 @@ def check_sales(festival: Festival, tolerance: Tolerance, journal: EventJournal)
 
     # The organiser sells all cups, also at traders' bars. An allowance costs it only what was spent.
     own_sales = _price(deal for deal in sales if not deal.trader) - sum(deal.deposit for deal in sales if deal.trader)
-    expect("the journal's sales", -balance(Account.SALES, Account.DEPOSITS, Account.VAT), own_sales)
+    oversold = tolerance.oversold_beside_clones(truth.deals_of(""))
+    expect("the journal's sales", -balance(Account.SALES, Account.DEPOSITS, Account.VAT), own_sales, doubt + oversold)
     given = total(deal for deal in credited if not deal.trader)
     unspent = sum(crew.unspent(festival, guest) for guest in truth.guests)
     expect("the journal's credits", balance(Account.CREDITS, Account.ALLOWANCES), given - unspent)

@@ -7,7 +7,7 @@ from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.entries import EventJournal
 from mesh.office.closing.open_items import Risk
 from mesh.payments.entries.manager_adjustment import Reason
-from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from tests.simulators.people.money.excuses import Doubted, Excuse, Margin
@@ -149,6 +149,10 @@ class Tolerance:
         """Return the invented taps that may appear as both takings and a loss, although nobody is paid for them."""
         return {}  # They are among the unproven ones.
 
+    def oversold_beside_clones(self, deals: Iterable[Deal]) -> Margin:
+        """Return how much more than these deals the venue may pay for, because their gap may continue a richer copy."""
+        return Margin()
+
     def for_replaced(self, guest: Guest) -> Margin:
         """Return what may be paid for replaced wristbands, whatever their replacements owe."""
         return Margin()
@@ -263,6 +267,23 @@ class HurriedTolerance(Tolerance):
         shortage = max(0, self._journal.balances().get(Account.DRAWERS, 0))
         return Excuse.UNKNOWN_OPERATION.up_to(moved).if_named(self._journal.risks[Risk.REPLACEMENTS] + shortage)
 
+    def oversold_beside_clones(self, deals: Iterable[Deal]) -> Margin:
+        # Only a gap of several writes has an unknown start.
+        starts = {self._start_of_gap(deal) for deal in self.without_receipt(deals) if deal.previous in self._lost}
+        cents = 0
+        for start in filter(None, starts):
+            cents += max([0, *(_record(last).balance - _record(start).balance for last in self._rivals_of(start))])
+        return Excuse.BENEFIT_OF_THE_DOUBT.up_to(cents)
+
+    def _start_of_gap(self, deal: Deal | None) -> Deal | None:
+        return self._start_of_gap(deal.previous) if deal is not None and deal in self._lost else deal
+
+    def _rivals_of(self, deal: Deal) -> list[Deal]:
+        """Return the last known writes to the other copies of its wristband."""
+        taps = (tap for tap in self._truth.deals() if tap.wristband is deal.wristband and tap.states)
+        others = [tap for tap in taps if tap not in self._lost and not (tap.follows(deal) or deal.follows(tap))]
+        return [tap for tap in others if not any(later.follows(tap) for later in others)]
+
     def for_thefts(self, guest: Guest) -> Margin:
         """Nobody has to complain of a theft that follows a report, or that the logs show. A chain has one cap."""
         shown = [self._shown_thefts(guest, band) for band in guest.wristbands if not band.is_written_off]
@@ -344,7 +365,7 @@ class HurriedTolerance(Tolerance):
         deals = self._truth.deals_of(trader)
         hidden = Margin.of_amounts(self._hidden_in_credits(deals))
         paid_twice = Excuse.UNKNOWN_OPERATION.within(Bounds(total(self._payouts_beside_credits(deals)), 0))
-        return super().for_trader(trader) + hidden + paid_twice
+        return super().for_trader(trader) + hidden + paid_twice + -self.oversold_beside_clones(deals)
 
     def _payouts_beside_credits(self, deals: Iterable[Deal]) -> list[Deal]:
         """A trader's lost payout may count as a sale. Its cash then looks like a credit for which nobody paid."""
@@ -452,7 +473,11 @@ def _continues(later: Deal, earlier: Deal) -> bool:
 
 
 def _empties_chip(deal: Deal) -> bool:
-    return bool(deal.states) and not decode_record(deal.states[-1].data[:RECORD_BYTES]).balance
+    return bool(deal.states) and not _record(deal).balance
+
+
+def _record(deal: Deal) -> WristbandRecord:
+    return decode_record(deal.states[-1].data[:RECORD_BYTES])
 
 
 def _any_of(amounts: list[int]) -> Bounds:
