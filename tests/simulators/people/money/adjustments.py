@@ -344,13 +344,15 @@ def _twins(write: Deal, taps: list[Deal]) -> list[Deal]:
 
 def decide_hidden_sales(festival: Festival) -> None:
     """The guest says whether the lost register has sold more than its gap was posted for."""
-    office = festival.venue.office.name
+    office, cards = festival.venue.office.name, festival.counters.cards
     for row in list(hidden_sales_outcomes(festival.office, Answers())):
         gap = decode_manager_adjustment(row.entries[0][1])
-        taps = [deal for deal in festival.truth.deals() if festival.counters.cards.get(deal.wristband) == row.card]
+        taps = [deal for deal in festival.truth.deals() if deal.wristband and cards[deal.wristband] == row.card]
         skipped = next((deal.previous for deal in writes_of(gap, taps)[-1:]), None)
-        is_hidden = skipped is not None and not festival.venue.knowledge.knows(office, skipped.moment)
-        choice = "reject" if not is_hidden else "guest" if skipped.by_owner else "venue"
+        if skipped is None or festival.venue.knowledge.knows(office, skipped.moment):
+            choice = "reject"
+        else:
+            choice = "guest" if skipped.by_owner else "venue"
         festival.story.append(f"Office chooses '{choice}': {row.detail}")
         (decided,) = (
             one for one in hidden_sales_outcomes(festival.office, Answers(changes={row.id: choice})) if one.id == row.id
