@@ -11,11 +11,11 @@ from mesh.core.entry import Position
 from mesh.core.revocation import RevocationStatement
 from mesh.core.signing import Contents, Domain
 from mesh.core.tables import Tables
-from mesh.replication.close_reasons import CloseReason
-from mesh.replication.contacts import Contact
 from mesh.replication.frontier import Segment
 
-if TYPE_CHECKING:  # Commands that only read a store need no replication events or messages.
+if TYPE_CHECKING:  # Commands that only read a store need nothing about links.
+    from mesh.replication.close_reasons import CloseReason
+    from mesh.replication.contacts import Contact
     from mesh.replication.events import Serve
 
 

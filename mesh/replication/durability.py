@@ -22,24 +22,10 @@ from mesh.replication.events import Send
 from mesh.replication.frontier import Frontier
 from mesh.replication.ingest import OWN_BRANCH
 from mesh.replication.messages import DurableAck, encode_message
+from mesh.replication.own_log_replicas import OwnLogReplicas
 
 type Heights = tuple[tuple[bytes, int], ...]
 """Pairs of (log id, seq), each meaning the whole log from its genesis to that seq."""
-
-
-@dataclass(frozen=True, slots=True)
-class OwnLogReplicas:
-    """The replication state of one of this device's own logs.
-
-    `kept_by_one` and `kept_by_two` are the highest seqs that are durable on at least one and two peers, or -1.
-    """
-
-    log_id: bytes
-    head_seq: int
-    kept_by_one: int
-    kept_by_two: int
-    holders: tuple[DeviceCertificate, ...]
-    """Devices that store part of the log, longest prefix first."""
 
 
 @dataclass(slots=True)

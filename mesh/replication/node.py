@@ -49,12 +49,13 @@ from mesh.replication.backlog import Backlog, BacklogMonitor
 from mesh.replication.broadcast_tree import BroadcastTrees
 from mesh.replication.close_reasons import Cause, CloseReason, parse_bye
 from mesh.replication.deferral import DeferredMessages
-from mesh.replication.durability import DurabilityTracker, OwnLogReplicas
+from mesh.replication.durability import DurabilityTracker
 from mesh.replication.events import Effect, Send
 from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.frontier import Branch, Frontier
 from mesh.replication.inbox import Inbox
 from mesh.replication.ingest import Ingester
+from mesh.replication.own_log_replicas import OwnLogReplicas
 from mesh.replication.peer import PeerState
 from mesh.replication.plumtree import Plumtree
 from mesh.replication.priority import LIVE_ENTRIES_MAX

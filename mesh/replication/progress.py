@@ -15,8 +15,8 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from mesh.limits import BUCKETS_COUNT, LINK_SILENCE_S_MAX
-from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.frontier import Frontier, LogState
+from mesh.replication.own_log_replicas import OwnLogReplicas
 from mesh.replication.peer import PeerState
 
 PLAN_TIMEOUT_S: Final = LINK_SILENCE_S_MAX

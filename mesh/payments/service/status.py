@@ -31,9 +31,9 @@ from mesh.payments.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_
 from mesh.payments.views.night.liveness import Liveness
 from mesh.payments.views.night.metered_site import Viewpoint, find_unknown_devices
 from mesh.payments.views.night.presence import reports_metered
-from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.frontier import Segment
 from mesh.replication.ingest import OWN_BRANCH
+from mesh.replication.own_log_replicas import OwnLogReplicas
 from mesh.replication.progress import IncompleteLog, NodeStatus, PeerProgress
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.store import BatchStore

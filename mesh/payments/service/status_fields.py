@@ -16,7 +16,7 @@ from mesh.payments.views.monitoring.money_at_risk import MoneyAtRisk
 from mesh.payments.views.night.liveness import Liveness
 from mesh.payments.views.night.metered_site import find_unknown_registers
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.replication.durability import OwnLogReplicas
+from mesh.replication.own_log_replicas import OwnLogReplicas
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
 from mesh.shell.system.output import Json
 from mesh.version import VERSION

@@ -24,7 +24,7 @@ from mesh.payments.storage.stores import DAMAGE_ADVICE
 from mesh.payments.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 from mesh.payments.views.night.liveness import Liveness
 from mesh.payments.views.night.metered_site import Viewpoint, find_unknown_devices
-from mesh.replication.durability import OwnLogReplicas
+from mesh.replication.own_log_replicas import OwnLogReplicas
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.damage import DAMAGE_CODE
 from mesh.shell.system.alerts import Alert, alerts_json

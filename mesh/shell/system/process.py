@@ -2,7 +2,6 @@
 
 import io
 import os
-import subprocess
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -11,6 +10,7 @@ from typing import Any
 if sys.platform == "win32":
     import atexit
     import ctypes
+    import subprocess
 else:
     import pwd
     import resource

@@ -13,8 +13,9 @@ from tests.support.factory import LogWriter, Venue
 from tests.support.rules import make_config
 
 ONLY_FOR_RUNNING = {
-    *"asyncio concurrent logging ssl trio zeroconf".split(),
-    *"mesh.payments.running.device mesh.replication.node mesh.shell.devices mesh.shell.net mesh.web reader".split(),
+    *"asyncio concurrent logging ssl subprocess trio zeroconf".split(),
+    *"mesh.payments.running.device mesh.shell.devices mesh.shell.net mesh.web reader".split(),
+    *(f"mesh.replication.{name}" for name in "close_reasons contacts events ingest messages node".split()),
 }
 ONLY_FOR_OTHER_COMMANDS = {
     *"babel httpx2 jinja2 rich.console".split(),
@@ -44,8 +45,8 @@ async def test_status_of_a_running_device_loads_no_view_and_no_slow_library(tmp_
     ("command", "printed", "unused"),
     [
         ("status", "Bar A", {"mesh.payments.views.night.assemble"}),
-        ("report", "No sales.", {"mesh.payments.views.night.assemble", "mesh.replication.events", "mesh.version"}),
-        ("night show", "Bar A", {"mesh.replication.events", "mesh.version"}),
+        ("report", "No sales.", {"mesh.payments.views.night.assemble", "mesh.version"}),
+        ("night show", "Bar A", {"mesh.version"}),
     ],
 )
 async def test_reading_a_stopped_device_loads_only_its_stores_and_views(tmp_path, command, printed, unused):

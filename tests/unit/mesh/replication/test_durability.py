@@ -4,9 +4,9 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.limits import TRACKED_REPLICAS_MAX
-from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.events import BatchImported, LinkDown, LinkUp, OwnAppended, ReadBack, ReadBackDone, Stored
 from mesh.replication.messages import DurableAck, Hello
+from mesh.replication.own_log_replicas import OwnLogReplicas
 from tests.support.replication.node_driver import SentMessage, genesis_of, holding, run_of, written
 from tests.support.replication.sample_logs import BAR, COURIER, TILL, VENUE
 
