@@ -9,7 +9,8 @@ from typing import Final
 from gateway.office.sales_reader import Sales
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.labels import format_local_minute
-from mesh.payments.views.night.report import DeviceState, NightReport
+from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.terms import DeviceState
 
 _MINUTE_MS: Final = 60_000
 _HOUR_MS: Final = 60 * _MINUTE_MS

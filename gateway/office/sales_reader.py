@@ -34,7 +34,8 @@ from mesh.payments.views.night.provisional import Finality, find_finality
 from mesh.payments.views.night.report import Drawer
 from mesh.payments.views.night.scope import WHOLE_EVENT, NightIndex, Scope, scope_kind
 from mesh.payments.views.register.sales import ProductNameLookup
-from mesh.payments.views.reports.drawers import Drawers, read_drawers
+from mesh.payments.views.reports.drawer_reading import read_drawers
+from mesh.payments.views.reports.drawers import Drawers
 from mesh.payments.views.reports.top_up_search import TopUpIndex
 from mesh.progress import show_step
 from mesh.shell.identity.authority import MANAGER_DIRECTORY

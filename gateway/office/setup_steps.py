@@ -7,7 +7,8 @@ from gateway.office.payout_steps import Status, Step
 from mesh.core.text import format_count, format_list
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.staff import StaffList
-from mesh.payments.views.night.report import DeviceState, NightReport
+from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.terms import DeviceState
 
 _NAMES_MAX: Final = 3
 _REMOVED: Final = frozenset({DeviceState.RETIRED, DeviceState.REVOKED})

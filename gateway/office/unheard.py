@@ -7,7 +7,8 @@ from typing import Final
 from mesh.core.text import format_count, format_list
 from mesh.dashboard.text import natural_order
 from mesh.payments.formatting.partial_amounts import find_unheard, only_tills
-from mesh.payments.views.night.report import DeviceState, NightReport, SellingDevice
+from mesh.payments.views.night.report import NightReport, SellingDevice
+from mesh.payments.views.night.terms import DeviceState
 
 _ZONES_MAX: Final = 2
 

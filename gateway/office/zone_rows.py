@@ -8,8 +8,9 @@ from gateway.office.unheard import Unheard
 from mesh.core.text import format_count
 from mesh.dashboard.zones import UNKNOWN_ZONE, Zone, count_states, group_by_zone
 from mesh.payments.views.night.presence_problems import GATEWAY_CODES
-from mesh.payments.views.night.report import DeviceState, NightReport, SellingDevice
+from mesh.payments.views.night.report import NightReport, SellingDevice
 from mesh.payments.views.night.stops import Reason
+from mesh.payments.views.night.terms import DeviceState
 
 
 class Route(Enum):

@@ -34,7 +34,7 @@ from mesh.payments.formatting.table import join_sections
 from mesh.payments.service.program import EndpointType, metrics_option
 from mesh.payments.service.settings import SETTINGS_FILE
 from mesh.payments.service.status_text import TEST_EVENT
-from mesh.payments.views.reports.drawers import read_drawers
+from mesh.payments.views.reports.drawer_reading import read_drawers
 from mesh.shell.identity.keys import load_identity, read_device_certificates
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint

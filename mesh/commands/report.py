@@ -29,14 +29,7 @@ from mesh.payments.views.night.provisional import Finality, find_finality
 from mesh.payments.views.night.scope import Scope, find_scope
 from mesh.payments.views.register import z_report
 from mesh.payments.views.register.sales import COLUMNS, SalesGroup, format_plain_amount, sales_rows
-from mesh.payments.views.reports.drawers import (
-    NO_DRAWERS,
-    Drawers,
-    ShiftKey,
-    has_kept_cash,
-    may_be_adjusted,
-    read_drawers,
-)
+from mesh.payments.views.reports.drawers import NO_DRAWERS, Drawers, ShiftKey, has_kept_cash, may_be_adjusted
 from mesh.payments.views.reports.journals import (
     JournalSource,
     RegisterJournal,
@@ -147,6 +140,8 @@ def _choose_drawer_reader(holdings: Holdings, logs: RegisterJournals, *, is_z_re
     is_adjusted = may_be_adjusted(holdings, serials)
     if not (is_adjusted or has_kept_cash(holdings, serials)):
         return None
+    from mesh.payments.views.reports.drawer_reading import read_drawers  # noqa: PLC0415 - loads the night report
+
     # Finding the unposted taps takes a pass over every wristband. They change a shift's expected cash, which a Z
     # report's notes state, and which decides the shift that an adjustment corrects. Kept cash does not depend on it.
     needs_expected_cash = is_z_report or is_adjusted

@@ -20,7 +20,8 @@ from mesh.payments.views.night.backend_problems import BACKEND_CODES, without_re
 from mesh.payments.views.night.faults import FAULT_CODES
 from mesh.payments.views.night.presence_problems import GATEWAY_CODES, STALE_CODES
 from mesh.payments.views.night.releases import NEEDS_UPDATE
-from mesh.payments.views.night.report import DeviceState, NightReport, Problem, Severity
+from mesh.payments.views.night.report import NightReport, Problem, Severity
+from mesh.payments.views.night.terms import DeviceState
 from mesh.web.markup import Content, Markup, render, tag
 
 PROBLEM_ROWS_MAX: Final = 8

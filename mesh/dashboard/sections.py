@@ -16,7 +16,6 @@ from mesh.payments.views.night.report import (
     CaseTap,
     Courier,
     CourierStop,
-    DeviceState,
     Drawer,
     Gateway,
     Loss,
@@ -25,6 +24,7 @@ from mesh.payments.views.night.report import (
     SellingDevice,
 )
 from mesh.payments.views.night.stops import Reason
+from mesh.payments.views.night.terms import DeviceState
 from mesh.payments.views.reports.labels import loss_label
 from mesh.web.markup import Content, Markup, render, tag
 

@@ -10,12 +10,12 @@ from mesh.payments.views.night.report import (
     BY_COURIER,
     Courier,
     CourierStop,
-    DeviceState,
     Gateway,
     NightReport,
     Presence,
     SellingDevice,
 )
+from mesh.payments.views.night.terms import DeviceState
 
 UNKNOWN_ZONE: Final = "Unknown zone"
 _STATE_NAMES: Final = {BY_COURIER: "awaiting a courier"}

@@ -13,9 +13,9 @@ from gateway.settlement_api import OfferedBatch
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.monitoring.money_at_risk import sum_money_at_risk
 from mesh.payments.views.night.money import EventMoney
-from mesh.payments.views.night.report import ScopeKind
 from mesh.payments.views.night.scope import WHOLE_EVENT, NightIndex, Scope
 from mesh.payments.views.night.shifts import stored_shifts
+from mesh.payments.views.night.terms import ScopeKind
 from mesh.payments.views.night.wording import Wording
 from tests.support.choices import SCRIPTED
 from tests.support.histories.ledger import Evening as LedgerEvening

@@ -15,9 +15,9 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import LineKind, Tender
 from mesh.payments.entries.till import TillAction
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.night.report import ScopeKind
 from mesh.payments.views.night.scope import WHOLE_EVENT, NightIndex, Scope
 from mesh.payments.views.night.shifts import stored_shifts
+from mesh.payments.views.night.terms import ScopeKind
 from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from tests.support.factory import Venue, Wristband
 from tests.support.histories.night import Evening, split_at_random

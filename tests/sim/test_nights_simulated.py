@@ -3,7 +3,7 @@
 import pytest
 
 from mesh.payments.views.night.completeness import DeviceProgress
-from mesh.payments.views.night.report import DeviceState
+from mesh.payments.views.night.terms import DeviceState
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.invariants.checks import Invariant
 from mesh.testing.run import play

@@ -30,7 +30,8 @@ from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.backend_problems import BACKEND_CODES, without_repeated_faults
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.night.report import DeviceState, NightReport, SellingDevice, Severity
+from mesh.payments.views.night.report import NightReport, SellingDevice, Severity
+from mesh.payments.views.night.terms import DeviceState
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.clock import unix_ms
 

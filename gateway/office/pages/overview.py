@@ -31,7 +31,8 @@ from mesh.office.join_server import unused_codes
 from mesh.office.location import stall_of
 from mesh.payments.remedies import BackUp
 from mesh.payments.views.night.backend_problems import without_repeated_faults
-from mesh.payments.views.night.report import DeviceState, NightReport, Problem, Severity
+from mesh.payments.views.night.report import NightReport, Problem, Severity
+from mesh.payments.views.night.terms import DeviceState
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.identity.keys import read_device_certificates
 

@@ -18,7 +18,7 @@ from mesh.core.series import SERIES
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.views.night.report_json import report_fields
-from mesh.payments.views.reports.drawers import read_drawers
+from mesh.payments.views.reports.drawer_reading import read_drawers
 from mesh.payments.views.wristbands.caps import CapViolation
 from mesh.payments.views.wristbands.losses import REASON_TEXTS
 from mesh.payments.views.wristbands.number import wristband_number

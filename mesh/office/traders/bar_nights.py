@@ -35,9 +35,9 @@ from mesh.payments.views.night.missing_money import (
     unposted_amounts,
 )
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.night.report import DeviceState
 from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.stale_adjustments import is_stale_correction
+from mesh.payments.views.night.terms import DeviceState
 from mesh.payments.views.night.wristbands import TapReader, WristbandFindings, examine_wristbands
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.sales.log_order import money_logs_by_id

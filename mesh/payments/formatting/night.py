@@ -13,16 +13,15 @@ from mesh.payments.formatting.table import format_section, format_table, join_se
 from mesh.payments.views.night.backend_status import BACKEND_HEADINGS, BackendStatus
 from mesh.payments.views.night.report import (
     BY_COURIER,
-    DeviceState,
     Drawer,
     Gateway,
     NightFigures,
     NightReport,
     Presence,
-    ScopeKind,
     SellingDevice,
     Severity,
 )
+from mesh.payments.views.night.terms import DeviceState, ScopeKind
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.reports.labels import CREDITS_TITLE, loss_label
 

@@ -15,7 +15,8 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.releases import NEEDS_UPDATE
-from mesh.payments.views.night.report import DeviceState, NightReport
+from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.terms import DeviceState
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.holdings import ProcessHoldings
 from mesh.testing.venue_sim.limit_oracle import offline_ceiling_minor, offline_taps_max

@@ -20,7 +20,6 @@ from mesh.payments.views.night.report import (
     Courier,
     CourierStop,
     DeviceMoney,
-    DeviceState,
     Drawer,
     Gateway,
     Link,
@@ -38,6 +37,7 @@ from mesh.payments.views.night.report import (
     ZoneBacklog,
 )
 from mesh.payments.views.night.stops import Reason
+from mesh.payments.views.night.terms import DeviceState
 from mesh.shell.net.network import Endpoint
 from tests.support.deadline import DEADLINE_S
 

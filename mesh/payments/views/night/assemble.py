@@ -31,17 +31,9 @@ from mesh.payments.views.night.presence import presence_section
 from mesh.payments.views.night.presence_problems import STALE_CODES, presence_problems
 from mesh.payments.views.night.releases import release_problems
 from mesh.payments.views.night.remedies import Remedies
-from mesh.payments.views.night.report import (
-    BY_COURIER,
-    DeviceState,
-    EarlierNight,
-    NightReport,
-    Observer,
-    Problem,
-    ScopeKind,
-    Severity,
-)
+from mesh.payments.views.night.report import BY_COURIER, EarlierNight, NightReport, Observer, Problem, Severity
 from mesh.payments.views.night.scope import NightChoice, scope_kind, select_night
+from mesh.payments.views.night.terms import DeviceState, ScopeKind
 from mesh.payments.views.night.undecided import find_undecided
 from mesh.payments.views.night.verdict import Verdict
 from mesh.payments.views.night.wording import Wording

@@ -10,7 +10,8 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import OPEN_STATES, DeviceProgress
 from mesh.payments.views.night.phase import NightTiming, Phase
 from mesh.payments.views.night.remedies import LOAD_REVOKED, Remedies, at_office
-from mesh.payments.views.night.report import DeviceMoney, DeviceState, Presence, Problem, SellingDevice, Severity
+from mesh.payments.views.night.report import DeviceMoney, Presence, Problem, SellingDevice, Severity
+from mesh.payments.views.night.terms import DeviceState
 from mesh.payments.views.night.wording import Wording
 
 SETTLE: Final = "Keep a gateway running, and check its connection to the settlement service."

@@ -8,7 +8,7 @@ from mesh.payments.views.night.division import DeviceNight, DeviceProgress, Nigh
 from mesh.payments.views.night.holdings import LogExtents, has_ledger
 from mesh.payments.views.night.inferred import measure_inferred_nights
 from mesh.payments.views.night.nights import current_night
-from mesh.payments.views.night.report import DeviceState
+from mesh.payments.views.night.terms import DeviceState
 
 
 def measure_nights(

@@ -7,7 +7,7 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.night import PREFIX_BYTES, NightEndBody, RosterRow, serial_suffix
-from mesh.payments.views.night.report import DeviceState
+from mesh.payments.views.night.terms import DeviceState
 
 WHOLE_LOG: Final = range(ENTRY_SEQ_MAX + 1)
 OPEN_STATES: Final = frozenset(

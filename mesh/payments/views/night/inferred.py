@@ -28,7 +28,7 @@ from mesh.payments.views.night.division import (
     WriteOff,
 )
 from mesh.payments.views.night.holdings import LogExtents, has_ledger
-from mesh.payments.views.night.report import DeviceState
+from mesh.payments.views.night.terms import DeviceState
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,8 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import DeviceProgress, Night, NightProgress
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import CLOCK_SKEW_MS_MAX, PresenceSection
-from mesh.payments.views.night.report import DeviceState, Presence
+from mesh.payments.views.night.report import Presence
+from mesh.payments.views.night.terms import DeviceState
 
 SETTLING_MS: Final = 60_000
 """The time allowed for the ledger's acknowledgement of a close that has arrived."""

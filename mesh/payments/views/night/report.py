@@ -10,22 +10,10 @@ from typing import Final
 
 from mesh.payments.views.giveaways.view import GiveawayTotal
 from mesh.payments.views.night.backend_status import BackendStatus
+from mesh.payments.views.night.terms import DeviceState, ScopeKind
 from mesh.payments.views.wristbands.risk import Risk
 
 BY_COURIER: Final = "by_courier"
-
-
-class DeviceState(StrEnum):
-    CLOSED = "closed"
-    ACTIVE = "active"
-    SILENT = "silent"
-    NOT_OPENED = "not_opened"
-    """It closed the previous night, is not running, and has recorded nothing since, as far as is known."""
-    RETIRED = "retired"
-    WRITTEN_OFF = "written_off"
-    REVOKED = "revoked"
-    UNKNOWN = "unknown"
-    """It is at another site, whose entries the observer's metered site does not download."""
 
 
 class Severity(StrEnum):
@@ -33,14 +21,6 @@ class Severity(StrEnum):
     """The night cannot be complete until this is fixed."""
     WARNING = "warning"
     """Someone has to look at this, but no entry is missing."""
-
-
-class ScopeKind(StrEnum):
-    """What a report's sales and top-ups cover."""
-
-    EVENT = "event"
-    NIGHT = "night"
-    CORRECTIONS = "corrections"
 
 
 @dataclass(frozen=True, slots=True)

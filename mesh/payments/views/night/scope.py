@@ -10,7 +10,7 @@ from mesh.errors import LocalError
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.night.report import ScopeKind
+from mesh.payments.views.night.terms import ScopeKind
 
 CORRECTIONS: Final = "corrections"
 type NightChoice = int | Literal["corrections"]

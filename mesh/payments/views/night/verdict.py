@@ -11,7 +11,8 @@ from mesh.payments.views.night.bars import SETTLE
 from mesh.payments.views.night.division import DeviceProgress, NightProgress
 from mesh.payments.views.night.phase import NightTiming, Phase
 from mesh.payments.views.night.remedies import Remedies, at_office
-from mesh.payments.views.night.report import DeviceState, Problem, Severity
+from mesh.payments.views.night.report import Problem, Severity
+from mesh.payments.views.night.terms import DeviceState
 from mesh.payments.views.night.wording import Wording
 
 CLOSES_APART_MS: Final = 6 * 3600 * 1000

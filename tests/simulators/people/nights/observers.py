@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any, cast
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.faults import LocalState
 from mesh.payments.views.night.provisional import find_finality
-from mesh.payments.views.night.report import DeviceState, NightReport, Severity
+from mesh.payments.views.night.report import NightReport, Severity
+from mesh.payments.views.night.terms import DeviceState
 from mesh.testing.virtual.clock import START_UNIX_MS
 from tests.simulators.people.nights.site import Site, holder
 from tests.simulators.people.nights.truth import NightAssertion

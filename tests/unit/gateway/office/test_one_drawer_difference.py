@@ -19,7 +19,7 @@ from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.staff import Cashier, StaffList
 from mesh.payments.entries.till import TillAction
-from mesh.payments.views.reports.drawers import read_drawers
+from mesh.payments.views.reports.drawer_reading import read_drawers
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.factory import LogWriter
 from tests.support.histories.adjustments import adjust, fill
@@ -160,7 +160,7 @@ def test_report_reads_only_what_a_till_needs_and_says_the_same(tmp_path, monkeyp
     assert ("reported as kept" in text, "managers' adjustments" in text) == (is_kept, is_adjusted)
 
     if not is_adjusted:
-        monkeypatch.delattr("mesh.payments.views.reports.drawers.examine_wristbands")
+        monkeypatch.delattr("mesh.payments.views.reports.drawer_reading.examine_wristbands")
         if not is_kept:
             monkeypatch.delattr("mesh.commands.report.read_surviving_state")
         assert report("--of", "Till") == text

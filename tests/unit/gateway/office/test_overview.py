@@ -15,7 +15,8 @@ from gateway.office.unheard import Unheard
 from gateway.office.zone_rows import Route, describe_reach, zone_rows
 from mesh.payments.remedies import WriteOff
 from mesh.payments.views.night.backend_status import BackendState, BackendStatus
-from mesh.payments.views.night.report import Contact, DeviceState, Presence, Problem, Severity
+from mesh.payments.views.night.report import Contact, Presence, Problem, Severity
+from mesh.payments.views.night.terms import DeviceState
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.night.reports import bar, complete_night, festival_night, troubled_night

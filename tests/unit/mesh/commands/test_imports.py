@@ -44,8 +44,8 @@ async def test_status_of_a_running_device_loads_no_view_and_no_slow_library(tmp_
 @pytest.mark.parametrize(
     ("command", "printed", "unused"),
     [
-        ("status", "Bar A", {"mesh.payments.views.night.assemble"}),
-        ("report", "No sales.", {"mesh.payments.views.night.assemble", "mesh.version"}),
+        ("status", "Bar A", {"mesh.payments.views.night.report"}),
+        ("report", "No sales.", {"mesh.payments.views.night.report", "mesh.version"}),
         ("night show", "Bar A", {"mesh.version"}),
     ],
 )

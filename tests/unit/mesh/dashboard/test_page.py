@@ -10,7 +10,8 @@ import pytest
 from mesh.dashboard.page import choose_light
 from mesh.dashboard.sections import ROWS_MAX
 from mesh.dashboard.text import amount
-from mesh.payments.views.night.report import DeviceState, Drawer, EventTotals, MoneyPlaces, Observer, Problem, Severity
+from mesh.payments.views.night.report import Drawer, EventTotals, MoneyPlaces, Observer, Problem, Severity
+from mesh.payments.views.night.terms import DeviceState
 from tests.support.night.reports import (
     HOUR_MS,
     NOW_MS,

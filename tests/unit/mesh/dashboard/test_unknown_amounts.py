@@ -6,15 +6,8 @@ from dataclasses import replace
 import pytest
 
 from mesh.payments.formatting.night import night_lines
-from mesh.payments.views.night.report import (
-    DeviceMoney,
-    DeviceState,
-    Drawer,
-    MoneyPlaces,
-    NightFigures,
-    Presence,
-    ScopeKind,
-)
+from mesh.payments.views.night.report import DeviceMoney, Drawer, MoneyPlaces, NightFigures, Presence
+from mesh.payments.views.night.terms import DeviceState, ScopeKind
 from tests.support.night.reports import bar, parse, text_of, troubled_night
 
 CONNECTED = bar("Till", "main")

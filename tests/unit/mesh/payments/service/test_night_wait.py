@@ -8,7 +8,7 @@ from mesh.core.kinds import Kind
 from mesh.payments.service import night, night_wait
 from mesh.payments.service.night_wait import REPORT_AGE_S_MAX, wait_for_night
 from mesh.payments.views.night.liveness import DEFAULT_PROMISE_S, GRACE_MS
-from mesh.payments.views.night.report import DeviceState
+from mesh.payments.views.night.terms import DeviceState
 from tests.support.devices.replicas import store_logs
 from tests.support.night.closing import ClosingNight
 

@@ -10,8 +10,8 @@ from mesh.payments.entries.heartbeat import RELAY_MARKER, UplinkState
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.formatting.night import night_lines
 from mesh.payments.views.night.backlogs import stops_section
-from mesh.payments.views.night.report import DeviceState
 from mesh.payments.views.night.report_json import report_fields
+from mesh.payments.views.night.terms import DeviceState
 from mesh.payments.views.night.wording import Wording
 from tests.support.devices.telemetry import EUR, SERVICE, VENUE, A, B, C, Site, at, serial, status
 from tests.support.night.reports import bar, parse, text_of, troubled_night
