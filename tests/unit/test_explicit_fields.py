@@ -9,7 +9,8 @@ from tests.support.paths import TREE
 REFLECTION = re.compile(
     r"\b(asdict|astuple|_asdict|dataclasses\.fields)\b"
     r"|from dataclasses import .*\bfields\b"
-    r"|\.(_fields|__slots__|__match_args__|__dataclass_fields__)\b"
+    r"|\.(_fields|__slots__|__match_args__|__dataclass_fields__|__struct_fields__)\b"
+    r"|\bmsgspec\.(json|msgpack|structs)\b|from msgspec import .*\b(json|msgpack|structs|to_builtins)\b"
     r"|(?<!self)\._make\b"
 )
 EXEMPT = (
@@ -43,6 +44,8 @@ def test_no_format_follows_the_fields_of_a_class():
         "map(astuple, sales)",
         "dataclasses.asdict(report)",
         "risk._asdict()",
+        "from msgspec import Struct, to_builtins",
+        "msgspec.json.encode(report)",
         "from dataclasses import dataclass, fields",
         "map(Block._make, rows)",
         "len(Amounts._fields)",

@@ -1,7 +1,8 @@
 """Adds up nested reports, to compare the nights of an event with the whole."""
 
 from collections import Counter
-from dataclasses import fields, is_dataclass
+
+from tests.support.values import field_values, is_record
 
 
 def amounts_in(reports, but=None):
@@ -9,8 +10,8 @@ def amounts_in(reports, but=None):
     totals = Counter()
 
     def add(path, value):
-        if is_dataclass(value):
-            value = {member.name: getattr(value, member.name) for member in fields(value)}
+        if is_record(value):
+            value = field_values(value)
         if isinstance(value, list | tuple):
             value = dict(enumerate(value))
         if isinstance(value, dict):

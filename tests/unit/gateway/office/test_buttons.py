@@ -3,7 +3,6 @@
 import json
 import re
 import shlex
-from dataclasses import asdict
 from urllib.parse import urlsplit
 
 import pytest
@@ -30,6 +29,7 @@ from mesh.payments.remedies import (
 from mesh.payments.views.night.remedies import Remedies, at_office
 from mesh.payments.views.night.report import Problem, Severity
 from tests.support.paths import TREE
+from tests.support.values import field_values
 
 
 def template_source(name):
@@ -82,7 +82,7 @@ def test_name_that_looks_like_a_command_or_markup_stays_text():
 
 def test_json_has_the_sentence_with_the_command():
     problem = Problem("silent", Severity.BLOCKING, "Bar A", "", advise("Or ", at_office(WriteOff("Bar A", night=1))))
-    stored = json.loads(json.dumps(asdict(problem)))
+    stored = json.loads(json.dumps(field_values(problem)))
     assert stored["remedy"] == "Or run at the office: tapmesh night write-off 'Bar A' --night 1"
 
 

@@ -1,6 +1,6 @@
 """The rendered report, without a browser."""
 
-from dataclasses import fields, is_dataclass, replace
+from dataclasses import replace
 from enum import Enum
 from itertools import combinations
 from math import dist
@@ -23,14 +23,15 @@ from tests.support.night.reports import (
     text_of,
     troubled_night,
 )
+from tests.support.values import field_values, is_record
 from tests.support.wording import NightVerdict
 
 HOSTILE = "\"'><script>&"
 
 
 def with_hostile_text(value):
-    if is_dataclass(value):
-        return replace(value, **{field.name: with_hostile_text(getattr(value, field.name)) for field in fields(value)})
+    if is_record(value):
+        return replace(value, **{name: with_hostile_text(one) for name, one in field_values(value).items()})
     if isinstance(value, tuple):
         return tuple(map(with_hostile_text, value))
     return value + HOSTILE if isinstance(value, str) and not isinstance(value, Enum) else value
