@@ -1,7 +1,6 @@
 """`tapmesh gateway`: run a mesh node that forwards to settlement services and backends."""
 
 import json
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
 from typing import Final
@@ -30,6 +29,7 @@ from mesh.payments.service.program import EndpointType, Program, ProgramOptions,
 from mesh.payments.service.status_socket import live_status
 from mesh.shell.identity.keys import load_identity, read_device_certificates
 from mesh.shell.net.network import Endpoint
+from mesh.values import replace
 
 SINCE_FORMATS: Final = ("%Y-%m-%d %H:%M", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M%z", "%Y-%m-%dT%H:%M%z")
 EARLIEST_ZONE: Final = timezone(timedelta(hours=14))

@@ -1,6 +1,6 @@
 """The start-up checks of `tapmesh gateway run`, for `doctor`."""
 
-from dataclasses import fields, replace
+from dataclasses import fields
 from typing import Final
 
 from gateway import cli
@@ -10,6 +10,7 @@ from mesh.core.kinds import Role
 from mesh.payments.service.preflight import Parameters, Port, Preflight, check_device_program
 from mesh.payments.service.program import ProgramOptions
 from mesh.shell.identity.keys import read_device_certificates
+from mesh.values import replace
 
 
 def _check(parameters: Parameters) -> list[Port]:

@@ -3,8 +3,9 @@
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
+
+from msgspec import Struct
 
 from mesh.core.chain import EntryBatch, Genesis, KnownHead, PackedBatch
 from mesh.core.entry import Position
@@ -105,8 +106,7 @@ class Signer(StatementSigner, EntrySigner, Protocol):
     """A thread-safe holder of a device's log key, in a file or a PKCS#11 token. Never exposes the private key."""
 
 
-@dataclass(frozen=True, slots=True)
-class Chunk:
+class Chunk(Struct, frozen=True):
     """An encoded batch of `count` entries that ends just before `next_seq`.
 
     `cut` is True if it ends inside a stored batch, so that its last signature may be unverified.

@@ -1,7 +1,6 @@
 """`tapmesh reader`: run a point of sale, check its readiness and hardware, and export its texts for translation."""
 
 import sys
-from dataclasses import replace
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
@@ -21,6 +20,7 @@ from mesh.shell.system.browser import open_in_browser, record_page
 from mesh.shell.system.garbage_collector import importing_without_collection
 from mesh.shell.system.lock import ALREADY_RUNNING_ADVICE, StoreInUse, read_lock_owner
 from mesh.shell.system.output import Output
+from mesh.values import replace
 from reader.cli_options import CardTerminalType
 from reader.program.requirements import require_screen_for_tablets
 

@@ -5,11 +5,11 @@ Keep imports light: every emulated tap starts this command.
 
 import json
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 
 import click
 
+from mesh.values import replace
 from reader.chips.hidden_state import FACTORY_STATE
 from reader.chips.image import BadImage, blank_image, load_image, newest_seq, save_image, slot_records
 from reader.chips.timing import LAYOUTS, Chip, whole_tap

@@ -5,7 +5,7 @@ Usage: python -m tools.mutant_seeds SIMULATOR SEED...
 
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from copy import replace
 
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import play

@@ -1,13 +1,13 @@
 """Reads from a local ledger's outboxes how far a backend has come."""
 
 from collections.abc import Container, Iterator, Sequence
-from dataclasses import replace
 from itertools import islice
 
 from gateway.backends.local_ledger import LocalLedger
 from gateway.backends.sale_event import SaleEvent
 from mesh.payments.entries.backend import REJECTED_MAX, TAG_BYTES, BackendProgress, Condition, RejectedEvent
 from mesh.payments.entries.health import to_health_text
+from mesh.values import replace
 
 
 def read_progress(

@@ -5,7 +5,6 @@ a time, because a simple receiver serves only one connection.
 """
 
 from collections.abc import Callable, Container
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from gateway.backends.webhook import WebhookBackend
 from gateway.backends.worker import Backend, DeliveryWorker, SharedEndpoint
 from gateway.upstreams.addresses import BackendAddress, WebAddress, sales_key
 from mesh.payments.entries.backend import BackendProgress, Condition
+from mesh.values import replace
 
 
 class BackendEndpoint:

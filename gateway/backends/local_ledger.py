@@ -7,7 +7,7 @@ if one is lost, the logs are posted and delivered again.
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -34,6 +34,7 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.shell.system.wal import durability_pragmas
+from mesh.values import replace
 
 LOCAL_LEDGER_FILE: Final = "backends.db"
 ACCOUNTS_LEDGER_FILE: Final = "backends-accounts.db"

@@ -7,11 +7,11 @@ take 2 kB, and every device stores them.
 import math
 from collections import Counter, deque
 from collections.abc import Mapping
-from dataclasses import replace
 from itertools import islice
 from typing import Final
 
 from mesh.payments.entries.backend import HEADS_MAX, REPORT_S_MAX, BackendProgress, Condition, report_interval_s
+from mesh.values import replace
 
 SLOW_S: Final = 60.0
 """A backend is slow while it lacks an entry that the device stored this long ago."""

@@ -4,7 +4,6 @@ import json
 import re
 from codecs import BOM_UTF8
 from collections.abc import Sequence
-from dataclasses import replace
 from hashlib import sha256
 from http import HTTPStatus
 from pathlib import Path
@@ -22,6 +21,7 @@ from gateway.upstreams.webhook_auth import WebhookAuth
 from mesh.errors import LocalError
 from mesh.payments.views.config.document import VenueConfig
 from mesh.redaction import redact, redact_address
+from mesh.values import replace
 from mesh.web.http import JSON, Request, Response
 
 VERSION: Final = 1

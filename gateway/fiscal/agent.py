@@ -6,7 +6,7 @@ final, the agent checks what the API has recorded.
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final
 
 from gateway.fiscal import phases
@@ -23,6 +23,7 @@ from gateway.fiscal.state import Chain, SendMode
 from gateway.fiscal.takeover import LedgerIncomplete
 from mesh.core.backoff import backoff_s
 from mesh.payments.formats.fiscal_mark import FiscalMark
+from mesh.values import replace
 
 IDLE_S: Final = 1.0
 """Polling interval for new sales."""

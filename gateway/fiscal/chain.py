@@ -26,12 +26,12 @@ For crash safety, persist the chain before sending its request and again after t
 After a restart with a request in flight, apply :class:`ResponseLost` first.
 """
 
-from dataclasses import replace
 from typing import Final
 
 from gateway.fiscal import phases, request_builder
 from gateway.fiscal.records import Declared, FiscalRecord, RecordStep
 from gateway.fiscal.state import Chain, Intention, InvalidChainEvent, Rejection, SendMode
+from mesh.values import replace
 
 HOUR_MS: Final = 3_600_000
 SALE_AGE_MS_MAX: Final = 24 * HOUR_MS

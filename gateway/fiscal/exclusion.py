@@ -9,7 +9,6 @@ before it sends another.
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, closing
-from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +22,7 @@ from gateway.settlement.storage.store import wait_briefly
 from mesh.commands.running import run_interruptible
 from mesh.core.certificate import VenueRoot
 from mesh.shell.system.log_levels import Level
+from mesh.values import replace
 
 # Keys of the outbox's configuration table.
 UNVERIFIED_SYSTEMS: Final = "unverified systems"

@@ -7,7 +7,7 @@ next to the ledger with the API key and a lock that excludes a second agent on t
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
@@ -22,6 +22,7 @@ from mesh.errors import LocalError, StorageError
 from mesh.shell.system.files import make_new_directory
 from mesh.shell.system.lock import StoreInUse, lock_directory
 from mesh.shell.system.wal import durability_pragmas
+from mesh.values import replace
 
 DIRECTORY: Final = "fiscal"
 FILE: Final = "outbox.db"

@@ -5,7 +5,6 @@ The first three determine a setting. The others report whether the agent's assum
 
 from base64 import b64encode
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from itertools import product
 from typing import Final
 
@@ -15,6 +14,7 @@ from gateway.fiscal.probe_requests import ProbeResponse, ProbeSession
 from gateway.fiscal.replay_hash import HashVariant
 from gateway.fiscal.resources import ApiError, list_resources
 from gateway.fiscal.settings import ReplayRecord, ResolvedId
+from mesh.values import replace
 
 PROBED_SETTINGS: Final = ("replay_hash", "replay_base64", "replay_record", "resolved_id")
 _DAY_S: Final = 86_400

@@ -15,7 +15,7 @@ characters (256). Up to 16 tenders (10) are merged in `payments.py`. `prices.py`
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import tzinfo
 from enum import Enum, IntEnum
 from itertools import compress
@@ -32,6 +32,7 @@ from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody
 from mesh.payments.views.register.open_product import OPEN_PRODUCT, open_product
 from mesh.payments.views.register.vat import net_amounts
+from mesh.values import replace
 
 TEXT_CHARS_MAX: Final = 256
 INTENTION_LEAD_MS_MAX: Final = 60_000

@@ -1,7 +1,6 @@
 """Builders for the next request of a fiscal submission chain. Each returns the chain with that request in flight."""
 
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Final
 
 from gateway.fiscal.formats import JsonObject, canonical_json, format_timestamp
@@ -11,6 +10,7 @@ from gateway.fiscal.records import Declared, FiscalRecord, RecordOperation, Reco
 from gateway.fiscal.replay_hash import replay_hash
 from gateway.fiscal.settings import ReplayRecord
 from gateway.fiscal.state import Chain, InFlightRequest, InvalidChainEvent, SendMode
+from mesh.values import replace
 
 REPLAY_RECORDS_MAX: Final = 10_000
 """The reference describes an offset as having at most four digits. A longer outage takes several replays."""

@@ -4,7 +4,6 @@ Each step is idempotent, so running the command again completes an interrupted r
 """
 
 from contextlib import closing
-from dataclasses import replace
 from pathlib import Path
 
 from gateway.fiscal.acknowledgements import build_reset_acknowledgement
@@ -23,6 +22,7 @@ from gateway.settlement.fiscal_marks import FiscalAckStore
 from mesh.core.certificate import VenueRoot
 from mesh.errors import LocalError
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
+from mesh.values import replace
 
 
 async def reset_register(

@@ -3,7 +3,7 @@
 from collections import deque
 from collections.abc import Callable
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final, NoReturn
@@ -31,6 +31,7 @@ from mesh.shell.identity.keys import load_identity
 from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, first_error
+from mesh.values import replace
 
 _CONCURRENT_LISTINGS: Final = 16
 _VERSION_RETRY_S: Final = 3600

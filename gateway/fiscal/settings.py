@@ -1,12 +1,13 @@
 """Fiscal API settings: the venue's choices, and behaviour that the API's documentation leaves unspecified."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import Enum
 
 from gateway.fiscal.formats import Base64Alphabet
 from gateway.fiscal.replay_hash import HashVariant
 from mesh.errors import LocalError
+from mesh.values import replace
 
 
 class ReplayRecord(Enum):

@@ -6,7 +6,6 @@ or on another machine. A duplicate system would be billed, and would receive the
 
 import json
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
 from secrets import token_hex
@@ -20,6 +19,7 @@ from gateway.fiscal.resources import DECOMMISSIONED, ApiError, ApiResource, list
 from gateway.fiscal.state import Chain
 from mesh.errors import LocalError
 from mesh.shell.system.files import read_secret_lines, write_new_file
+from mesh.values import replace
 from mesh.version import VERSION
 
 KEY_FILE: Final = "api-key"

@@ -5,7 +5,6 @@ outcome all rely on these functions, so that none of them declares a sale twice.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 
 from gateway.fiscal.chain import step
 from gateway.fiscal.formats import document_number
@@ -18,6 +17,7 @@ from gateway.fiscal.sales_source import LedgerSale
 from gateway.fiscal.state import Chain, InFlightRequest, Rejection, SendMode
 from mesh.errors import LocalError
 from mesh.payments.entries.sale import SaleBody
+from mesh.values import replace
 
 
 class LedgerIncomplete(LocalError):

@@ -7,7 +7,6 @@ The server prints an API key. Commands on standard input inject faults, move the
 
 import secrets
 from contextlib import aclosing
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
@@ -25,6 +24,7 @@ from mesh.commands.running import run_interruptible
 from mesh.errors import LocalError
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_input import input_lines
+from mesh.values import replace
 
 LOOPBACK: Final = "127.0.0.1"
 

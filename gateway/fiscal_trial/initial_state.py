@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
@@ -12,6 +12,7 @@ from gateway.fiscal_trial.settings import TrialSettings
 from gateway.fiscal_trial.state import TrialAccount, TrialState, ValidatedCall, new_id, secret_bytes
 from gateway.fiscal_trial.tokens import ANONYMOUS
 from gateway.fiscal_trial.wire import TrialRequest
+from mesh.values import replace
 
 _ADDRESS: Final = {
     "line": {"type": "STREET_NUMBER", "street": "Rue du Festival", "number": "1"},

@@ -2,7 +2,7 @@
 
 import heapq
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC
 from functools import partial
 from typing import Any, Final
@@ -13,6 +13,7 @@ from gateway.fiscal_trial.settings import CompletionRule, RejectedRecords, SumsR
 from gateway.fiscal_trial.state import RecordChain, TrialRecord, TrialState, ValidatedCall, new_id, sign
 from gateway.fiscal_trial.vat import check_rates, check_sums
 from gateway.fiscal_trial.wire import TrialApiError, TrialResponse
+from mesh.values import replace
 
 _DAILY_CLOSING: Final = {"type": "CLOSING", "operation": {"type": "DAILY"}}
 

@@ -3,7 +3,6 @@
 import hmac
 from base64 import b64encode, urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Mapping
-from dataclasses import replace
 from datetime import datetime
 from hashlib import sha256
 from typing import Any
@@ -13,6 +12,7 @@ from gateway.fiscal_trial.records import IncomingRecord, append_record, render_c
 from gateway.fiscal_trial.resources import operative_chain
 from gateway.fiscal_trial.state import DAY, OutageReplay, RecordChain, TrialRecord, TrialState, ValidatedCall, new_id
 from gateway.fiscal_trial.wire import TrialApiError, TrialResponse, canonical_json
+from mesh.values import replace
 
 
 def accept_replayed(state: TrialState, call: ValidatedCall) -> tuple[TrialResponse, TrialState]:

@@ -1,7 +1,6 @@
 """The mock's provisioning endpoints: organizations, subjects, taxpayers, locations and systems, in that order."""
 
 from collections.abc import Mapping
-from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -17,6 +16,7 @@ from gateway.fiscal_trial.state import (
     secret_bytes,
 )
 from gateway.fiscal_trial.wire import TrialApiError, TrialResponse
+from mesh.values import replace
 
 ACCOUNT_COLLECTIONS: Final = ("organizations", "subjects")
 """The collections that the GROUP manages. Their resources have version 4 ids and no mode."""

@@ -4,7 +4,7 @@ Requests are checked in this order: path and method, headers, query, body, token
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime
 from hashlib import sha256
 from typing import Final
@@ -14,6 +14,7 @@ from gateway.fiscal_trial.replay import accept_replayed
 from gateway.fiscal_trial.request_validation import TrialRoute, check_parameters, parse_route, read_body
 from gateway.fiscal_trial.state import DAY, CachedResponse, TrialState, ValidatedCall
 from gateway.fiscal_trial.wire import TrialApiError, TrialRequest, TrialResponse, canonical_json, error_response
+from mesh.values import replace
 
 _UNCACHED_STATUSES: Final = frozenset({401, 409, 429})
 """Transient errors, which are not cached under the request's idempotency key."""

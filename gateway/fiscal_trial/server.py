@@ -2,7 +2,6 @@
 
 import json
 from contextlib import suppress
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final
@@ -18,6 +17,7 @@ from gateway.fiscal_trial.rules import TrialContext, handle_request
 from gateway.fiscal_trial.state import TrialState
 from gateway.fiscal_trial.wire import TrialRequest, TrialResponse, error_response
 from mesh.shell.system.output import Output
+from mesh.values import replace
 from mesh.web import http
 from mesh.web.server import serve_client
 

@@ -1,7 +1,9 @@
 """Settings of the mock fiscal API, one per undocumented behaviour, to test clients against each interpretation."""
 
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, fields
 from enum import StrEnum
+
+from mesh.values import replace
 
 
 class ReplayHash(StrEnum):

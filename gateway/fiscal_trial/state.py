@@ -2,13 +2,14 @@
 
 from base64 import urlsafe_b64encode
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from hashlib import sha256, sha384
 from typing import Any, Final
 
 from gateway.fiscal_trial.settings import TrialSettings
 from gateway.fiscal_trial.wire import TrialResponse, canonical_json
+from mesh.values import replace
 
 DAY: Final = timedelta(hours=24)
 """Lifetime of tokens and idempotency keys, and maximum length of an outage."""

@@ -3,13 +3,13 @@
 import math
 from base64 import urlsafe_b64encode
 from collections.abc import Mapping
-from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final
 
 from gateway.fiscal_trial.rendering import render_time
 from gateway.fiscal_trial.state import DAY, TrialAccount, TrialState, TrialToken, ValidatedCall, new_id, secret_bytes
 from gateway.fiscal_trial.wire import TrialApiError, TrialResponse
+from mesh.values import replace
 
 ANONYMOUS: Final = TrialAccount("", "", "")
 """The caller of `POST /tokens`, which needs no token."""

@@ -1,6 +1,5 @@
 """The task that tells the event how far this device's backends have come (docs/spec/backends.md)."""
 
-from dataclasses import replace
 from typing import Final, NoReturn
 
 import trio
@@ -14,6 +13,7 @@ from mesh.payments.device.heartbeat_schedule import FIRST_DELAY_S
 from mesh.payments.entries.backend import TAG_BYTES, BackendProgress
 from mesh.payments.running.device import Device
 from mesh.payments.service.heartbeats import append_telemetry
+from mesh.values import replace
 
 _IDLE_FACTOR: Final = 10
 """Reading a long queue takes time, so the task then rests this many times as long."""

@@ -13,7 +13,7 @@ Polling is jittered, so that usually one gateway publishes and the others see it
 import math
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import trio
 
@@ -24,6 +24,7 @@ from mesh.errors import PeerError
 from mesh.limits import FISCAL_MARK_DELAY_S_MAX, FISCAL_POLL_S
 from mesh.payments.formats.fiscal_mark import FiscalMark, verify_mark
 from mesh.payments.running.device import Device
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

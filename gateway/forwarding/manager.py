@@ -7,7 +7,6 @@ Each upstream has its own task, so an outage of one does not delay the others. A
 import time
 from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Final
@@ -32,6 +31,7 @@ from mesh.payments.running.device import Device
 from mesh.payments.running.upstreams import UpstreamHealth
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.runtime import first_error
+from mesh.values import replace
 
 if TYPE_CHECKING:  # These are imported with the first backend, because most readers have none.
     from gateway.backends.endpoint import BackendEndpoint

@@ -2,7 +2,6 @@
 
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from typing import Final
 
 import trio
@@ -22,6 +21,7 @@ from mesh.payments.entries.health import Fault, FaultCode
 from mesh.payments.service.program import Program
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Json
+from mesh.values import replace
 
 _PROBLEM_EVENTS: Final = frozenset({"refused", "unreachable", "warning"})
 _SEARCH_S: Final = 5.0

@@ -10,7 +10,6 @@ import re
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
@@ -31,6 +30,7 @@ from gateway.guest_page.site import GuestSite
 from mesh.errors import TapmeshError
 from mesh.limits import GUEST_CONNECTIONS_MAX, GUEST_REQUEST_BYTES_MAX
 from mesh.translations import LANGUAGES
+from mesh.values import replace
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import Request, Response
 from mesh.web.pages import error_response, load_files

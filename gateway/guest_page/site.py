@@ -10,7 +10,7 @@ import re
 import secrets
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from http import HTTPStatus
 from typing import Final
@@ -32,6 +32,7 @@ from mesh.office.payouts.payee import BadPayee, Payee, account_ending, make_paye
 from mesh.payments.formats.access_code import access_link
 from mesh.shell.system.clock import unix_ms
 from mesh.translations import choose_language
+from mesh.values import replace
 from mesh.web.http import Request, Response
 
 _COOKIE_NAME: Final = "tapmesh_browser"

@@ -1,6 +1,6 @@
 """A wristband's balance and history as a guest sees them, read from the ledger."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import LedgerRows
@@ -19,6 +19,7 @@ from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.terms import Term, Terms, balance_terms, deducted_minor
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,6 @@ Neither listener accepts the other's cookie. The organiser's secrets are new at 
 """
 
 import hmac
-from dataclasses import replace
 from typing import Final
 
 from gateway.office.handlers import Page
@@ -12,6 +11,7 @@ from gateway.office.roles import ORGANISER, OfficeRole, User
 from gateway.office.team import Team
 from mesh.messages import _
 from mesh.translations import LANGUAGES, choose_language
+from mesh.values import replace
 from mesh.web.access import is_same_token, new_token
 from mesh.web.http import Request, Response
 from mesh.web.origin import is_own_host

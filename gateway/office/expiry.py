@@ -1,7 +1,6 @@
 """Expire the unclaimed balances, and the debt to unknown guests. The page and the command share this."""
 
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 
 from gateway.office.sales_reader import cached_journal
@@ -18,6 +17,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.system.clock import unix_ms
+from mesh.values import replace
 
 
 def expire_balances(

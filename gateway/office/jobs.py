@@ -7,7 +7,7 @@ import secrets
 import time
 from collections import defaultdict
 from contextlib import nullcontext
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final
 
 import trio
@@ -24,6 +24,7 @@ from mesh.progress import use_display
 from mesh.shell.system.clock import unix_ms
 from mesh.shell.system.output import log_to_stderr
 from mesh.shell.system.runtime import first_error
+from mesh.values import replace
 
 JOBS_KEPT_MAX: Final = 100
 UPLOAD_BYTES_KEPT_MAX: Final = 64 * 1024 * 1024

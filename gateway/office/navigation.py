@@ -1,10 +1,11 @@
 """The office's navigation: six entries, their tabs, and where each route belongs among them."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from gateway.office.roles import User
 from mesh.messages import _
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

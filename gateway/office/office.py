@@ -4,7 +4,6 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
-from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -35,6 +34,7 @@ from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
 from mesh.shell.net.network import NetworkSettings
 from mesh.shell.system.browser import record_page
 from mesh.shell.system.lock import share_directory
+from mesh.values import replace
 
 START_S: Final = 30.0
 """Time for the office's own ledger and register to start and sync, before their silence deserves a warning."""

@@ -1,7 +1,7 @@
 """The problems on the Overview, each with one button. The silent registers of a zone that is cut off share a row."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlencode
 
@@ -13,6 +13,7 @@ from mesh.dashboard.text import clock, name_list, natural_order
 from mesh.payments.remedies import remedies_in
 from mesh.payments.views.night.presence_problems import GATEWAY_CODES
 from mesh.payments.views.night.report import NightReport, Problem, Severity
+from mesh.values import replace
 from mesh.web.markup import Markup, render, tag
 
 BACKUP: Final = "backup"

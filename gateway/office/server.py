@@ -7,7 +7,6 @@ import secrets
 import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
-from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
 from typing import Final
@@ -33,6 +32,7 @@ from mesh.errors import LocalError, StorageError
 from mesh.limits import DASHBOARD_CONNECTIONS_MAX, TICKET_FILE_BYTES_MAX, WORKBOOK_BYTES_MAX
 from mesh.messages import _
 from mesh.payments.service.status_text import format_duration
+from mesh.values import replace
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import BodyRefused, Request, Response, Spool
 from mesh.web.origin import is_same_origin

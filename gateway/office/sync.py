@@ -9,7 +9,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -36,6 +35,7 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.system.files import replace_advisory_file
 from mesh.shell.system.lock import StoreInUse, is_awaited, is_locked, lock_directory
+from mesh.values import replace
 
 CONNECTED: Final = _("Connected")
 SYNCED_FILE: Final = "last-sync"

@@ -11,7 +11,6 @@ import secrets
 import threading
 import time
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +19,7 @@ from mesh.core.device_name import plain_name, same_device_name
 from mesh.errors import LocalError
 from mesh.shell.system.file_identity import identify_file
 from mesh.shell.system.files import replace_path, sync_directory, write_new_file
+from mesh.values import replace
 from mesh.web.access import new_token
 from mesh.web.pairing import Invitation, key_digest
 

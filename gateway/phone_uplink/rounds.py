@@ -1,6 +1,5 @@
 """A gateway's side of `POST /round`: what it sends a phone that relays for a bar, or that delivers out of range."""
 
-from dataclasses import replace
 from functools import partial
 
 from gateway.phone_uplink.metered_zones import MeteredZones, may_be_relayed
@@ -13,6 +12,7 @@ from mesh.payments.courier.metered import MeteredNeeds, parse_needs
 from mesh.payments.courier.server import PhoneServer
 from mesh.payments.service.program import Program
 from mesh.shell.system.output import Json
+from mesh.values import replace
 
 
 class GatewayRounds(PhoneServer):

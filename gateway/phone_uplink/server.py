@@ -3,7 +3,7 @@
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
 from typing import Final
@@ -18,6 +18,7 @@ from mesh.payments.courier.passes import BadPass, issue_pass, verify_pass
 from mesh.payments.service.program import Program
 from mesh.payments.views.night.undelivered import is_in_service
 from mesh.shell.system.output import Json
+from mesh.values import replace
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, BodyRefused, Request, Response
 from mesh.web.pages import error_response

@@ -6,7 +6,7 @@ one when serving it, so the agent needs no key.
 
 import secrets
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from gateway.settlement.accounting.venue_ledger import VenueLedger
@@ -18,6 +18,7 @@ from mesh.limits import ACKS_PER_RESPONSE_MAX
 from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
 from mesh.payments.formats.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.payments.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 import ipaddress
 import ssl
 from collections.abc import Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import SplitResult, urlsplit
 
@@ -21,6 +21,7 @@ from gateway.upstreams.settlement import BadUpstream, SettlementAddress, parse_u
 from gateway.upstreams.webhook_auth import WebhookAuth, parse_webhook_auth
 from mesh.redaction import redact_address
 from mesh.shell.net.network import Endpoint
+from mesh.values import replace
 
 _JSON_PREFIX: Final = "json+"
 _SALES_KEY_SUFFIX: Final = "#sales"

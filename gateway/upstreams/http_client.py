@@ -9,7 +9,6 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
-from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -25,6 +24,7 @@ from mesh.limits import HANDSHAKE_S_MAX, HTTP_REQUEST_S_MAX, HTTP_SILENCE_S_MAX
 from mesh.shell.net.causes import root_cause
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.sockets import has_peer_hung_up, reset_on_close
+from mesh.values import replace
 from mesh.web.http import SEND_BYTES, Request, Response, extend_deadline
 from mesh.web.keepalive import KEEPALIVE_PREFERENCE, run_with_background
 

@@ -8,7 +8,7 @@ import ssl
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from http import HTTPStatus
 from urllib.parse import urlsplit
 
@@ -26,6 +26,7 @@ from mesh.limits import HANDSHAKE_S_MAX, UPSTREAM_BATCH_BYTES_MAX, UPSTREAM_WAIT
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.network import Endpoint
 from mesh.shell.net.tls import HandshakeRefused, client_context
+from mesh.values import replace
 from mesh.web.http import CBOR, Request, Response, parse_json, parse_server_timing
 
 

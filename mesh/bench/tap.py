@@ -10,7 +10,6 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -25,6 +24,7 @@ from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.payments.formats.wristband_id import KEYED_SERIAL, card_id
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
+from mesh.values import replace
 from reader.chips.image import blank_image
 from reader.chips.timing import LAYOUTS
 

@@ -17,7 +17,7 @@ import time
 from collections import Counter as Sums
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -38,6 +38,7 @@ from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.system.garbage_collector import GcPauseTimer
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
+from mesh.values import replace
 from reader.chips.emulator import ActiveChip
 from reader.chips.image import CardImage
 from reader.chips.profile import ChipProfile, DetectedChip

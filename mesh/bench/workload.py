@@ -6,7 +6,7 @@ cloned wristband spends the same record at two readers.
 
 import random
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 from typing import Final
@@ -23,6 +23,7 @@ from mesh.payments.views.config.automerge_document import CARD_ID_KEY_BYTES, Con
 from mesh.shell.identity.keys import FileKey
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.testing.virtual.authority import VenueAuthority
+from mesh.values import replace
 
 NOON_MS: Final = 1_790_000_000_000
 TAPS_PER_S: Final = 89

@@ -4,7 +4,6 @@ A courier synchronises with the devices that it can reach, and reports when it h
 on one network, with `--separate-zones`, typing `walk ZONE` stands for carrying it to another zone.
 """
 
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -20,6 +19,7 @@ from mesh.payments.service.program import Program, ProgramOptions, check_zone, d
 from mesh.replication.frontier import entry_count
 from mesh.shell.system.files import read_text_file, write_new_file
 from mesh.translations import LANGUAGES, load_catalogue
+from mesh.values import replace
 
 
 @click.group()

@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Final
@@ -22,6 +21,7 @@ from mesh.payments.service.settings import DeviceSettings
 from mesh.shell.identity.keys import Identity
 from mesh.shell.system.garbage_collector import importing_without_collection
 from mesh.shell.system.output import Json
+from mesh.values import replace
 
 CHECKS_GROUP: Final = "tapmesh.checks"
 _LOAD_ERRORS: Final = (ImportError, AttributeError, SyntaxError)

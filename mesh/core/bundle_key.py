@@ -16,11 +16,11 @@ one key, so that no manager can give two devices different ones unnoticed. Couri
 import hashlib
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Final
 
 import nacl.bindings
 import nacl.exceptions
+from msgspec import Struct
 
 from mesh.core.certificate import SERIAL_BITS_MAX
 from mesh.core.codec import decode_array, encode
@@ -50,16 +50,14 @@ class BoxDoesNotOpen(PeerError):
     """A sealed box is for another device, or its contents do not match the key id."""
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class KeyName:
+class KeyName(Struct, frozen=True, order=True):
     """Identifies a key. Concurrent rotations by two managers share a generation but have different ids."""
 
     generation: int
     key_id: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class SealedKeys:
+class SealedKeys(Struct, frozen=True):
     """The parsed body of one entry: sealed boxes by the recipient's certificate serial."""
 
     name: KeyName

@@ -17,7 +17,6 @@ Validity dates are ignored, because devices boot without a clock. Trust ends onl
 
 import hashlib
 import re
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -27,6 +26,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.utils import CryptographyDeprecationWarning
 from cryptography.x509.oid import ExtensionOID, NameOID, SignatureAlgorithmOID
+from msgspec import Struct
 
 from mesh.core.codec import Value, decode, encode
 from mesh.core.device_name import check_device_name
@@ -113,8 +113,7 @@ class SignedQuota(NamedTuple):
     size_bytes: int | None
 
 
-@dataclass(frozen=True, slots=True)
-class VenueRoot:
+class VenueRoot(Struct, frozen=True):
     """The trust anchor of one event. `venue_id` is the SHA-256 of its DER. Its private key is never replicated."""
 
     der: bytes
@@ -146,8 +145,7 @@ class VenueRoot:
         return _grouped(self.venue_id.hex()[:16])
 
 
-@dataclass(frozen=True, slots=True)
-class DeviceCertificate:
+class DeviceCertificate(Struct, frozen=True):
     """A validated device certificate. `link_key` and `log_key` are raw 32-byte Ed25519 public keys."""
 
     der: bytes

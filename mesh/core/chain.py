@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from typing import Final, cast
 
 import cbor2
+from msgspec import Struct
 
 from mesh.core import codec
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
@@ -67,8 +68,7 @@ class BadGenesis(PeerError):
     """Entry 0 of a log is not a genesis of this venue."""
 
 
-@dataclass(frozen=True, slots=True)
-class KnownHead:
+class KnownHead(Struct, frozen=True):
     """The last entry of a log. A genesis lists these for its device's earlier logs."""
 
     log_id: bytes
@@ -80,8 +80,7 @@ class KnownHead:
         return [self.log_id, self.seq, self.id]
 
 
-@dataclass(frozen=True, slots=True)
-class Genesis:
+class Genesis(Struct, frozen=True):
     """The parsed entry 0 of a log, which identifies its author and lane."""
 
     certificate: DeviceCertificate
@@ -94,8 +93,7 @@ class Genesis:
     """When the log was opened, by its author's clock."""
 
 
-@dataclass(frozen=True, slots=True)
-class PackedBatch:
+class PackedBatch(Struct, frozen=True):
     """A batch without its decoded fields, to save memory while it waits to be written."""
 
     log_id: bytes

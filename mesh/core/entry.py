@@ -19,6 +19,7 @@ from typing import Final
 
 import nacl.bindings
 import nacl.exceptions
+from msgspec import Struct
 
 from mesh.core.codec import NotCanonical, TooLarge, Value, decode_array, encode
 from mesh.errors import PeerError
@@ -138,8 +139,7 @@ def find_bad_signatures(first_seq: int, entries: Iterable[bytes], log_key: bytes
     return bad
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class Position:
+class Position(Struct, frozen=True, order=True):
     """A reference to an entry within a log."""
 
     seq: int

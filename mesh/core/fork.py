@@ -4,7 +4,7 @@ The body is ``[genesis, entry, entry]``. The genesis carries the author's certif
 venue root. The entries are sorted by id, so that every node builds the same bytes from the same evidence.
 """
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
@@ -18,8 +18,7 @@ class NotAFork(PeerError):
     """The entries do not prove equivocation."""
 
 
-@dataclass(frozen=True, slots=True)
-class ForkProof:
+class ForkProof(Struct, frozen=True):
     """Evidence that the key of `log_id` signed two different entries at `seq`."""
 
     log_id: bytes

@@ -12,8 +12,9 @@ restarts, and leads every replica that receives it to the same verdict.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
 from typing import Final
+
+from msgspec import Struct, field
 
 from mesh import limits
 from mesh.core.certificate import DeviceCertificate
@@ -29,8 +30,7 @@ DEFERRED_PER_LANE_MAX: Final = 16
 _FULL_GENESIS_BYTES: Final = 30_000
 
 
-@dataclass(frozen=True, slots=True)
-class Quota:
+class Quota(Struct, frozen=True):
     """The storage that one device may use in one lane during an event."""
 
     logs: int
@@ -64,8 +64,7 @@ def _device_quota(device: DeviceCertificate, lane: Lane) -> Quota:
     return Quota(max(signed.logs, default.logs), default.size_bytes)
 
 
-@dataclass(slots=True)
-class Usage:
+class Usage(Struct):
     """The storage that one device uses in one lane at this replica. The counts only grow."""
 
     device: DeviceCertificate

@@ -19,11 +19,11 @@ Statements merge independently of their order (docs/spec/revocation.md):
 """
 
 from collections.abc import Callable, Container, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Final, TypeGuard
 
 import nacl.bindings
 import nacl.exceptions
+from msgspec import Struct
 
 from mesh.core.certificate import SERIAL_BITS_MAX, VenueRoot
 from mesh.core.chain import Genesis
@@ -49,8 +49,7 @@ class NotTheAuthority(PeerError):
     """The revocation was not signed by the venue root."""
 
 
-@dataclass(frozen=True, slots=True)
-class RevocationStatement:
+class RevocationStatement(Struct, frozen=True):
     """A verified revocation. `cut` maps log id to the last trusted entry, and `body` is the signed encoding."""
 
     serial: int

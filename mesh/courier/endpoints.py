@@ -17,7 +17,6 @@ Clients are not authenticated. Downloads are encrypted, and uploads are verified
 import json
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
-from dataclasses import replace
 from http import HTTPStatus
 from typing import Final
 
@@ -35,6 +34,7 @@ from mesh.errors import PeerError
 from mesh.limits import PHONES_CONNECTIONS_MAX
 from mesh.shell.devices.host import Host
 from mesh.shell.system.output import Json
+from mesh.values import replace
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response
 from mesh.web.pages import PAGE_HEADERS, error_response

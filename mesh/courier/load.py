@@ -14,7 +14,7 @@ A chunk that the phone already has counts like a new one. The load is therefore 
 
 import heapq
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain
 from typing import Final
@@ -27,6 +27,7 @@ from mesh.courier.snapshot import UNSETTLED_TIERS, LogSnapshot, Snapshot, Tier, 
 from mesh.courier.summaries import Destination
 from mesh.limits import PARCELS_PER_PHONE_MAX
 from mesh.replication.frontier import Segment
+from mesh.values import replace
 
 LOAD_BYTES_MAX: Final = 20_000_000
 TIER_SHARE: Final = 0.75

@@ -11,7 +11,7 @@ genesis lets a receiver verify every entry against the venue's root certificate.
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 import nacl.bindings
@@ -27,6 +27,7 @@ from mesh.errors import PeerError
 from mesh.limits import ENTRY_BYTES_MAX, ENTRY_SEQ_MAX, PARCEL_BYTES_MAX
 from mesh.replication.events import BatchImported
 from mesh.replication.ingest import authenticate
+from mesh.values import replace
 
 PARCEL_VERSION: Final = 1
 NONCE_BYTES: Final = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_NPUBBYTES

@@ -5,7 +5,7 @@ Like a bundle file, each is a line of JSON followed by parcels.
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.courier.messages import InventoryRequest, parse_inventory, parse_summary_id
@@ -13,6 +13,7 @@ from mesh.courier.parcels import BadParcel, ChunkName, parse_chunk_name
 from mesh.courier.summaries import SUMMARIES_PER_PHONE_MAX, SummaryDelta
 from mesh.limits import PARCELS_PER_PHONE_MAX
 from mesh.shell.system.output import Json
+from mesh.values import replace
 
 ROUND_REQUEST_BYTES_MAX: Final = 2 * 1024 * 1024
 ROUND_CONTENT_TYPE: Final = "application/octet-stream"

@@ -4,7 +4,6 @@ import math
 import random
 import socket
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -21,6 +20,7 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import ROOT_FILE, load_identity
 from mesh.shell.storage.bootstrap import import_bootstrap
+from mesh.values import replace
 
 NORTH: Final = "north"
 SOUTH: Final = "south"

@@ -5,8 +5,9 @@ covered range by the id of its last entry, so a checkpoint is valid for any stor
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
 from typing import Any, Final
+
+from msgspec import Struct
 
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
@@ -15,13 +16,13 @@ from mesh.core.quota import charged_bytes
 from mesh.core.tables import Table
 from mesh.ports import Application
 from mesh.replication.frontier import Branch, Frontier
+from mesh.values import replace
 
 _BULK_BYTES_PER_ENTRY: Final = 200
 """This much of a bulk entry takes about as long to fold as an ordinary entry."""
 
 
-@dataclass(frozen=True, slots=True)
-class CoveredLog:
+class CoveredLog(Struct, frozen=True):
     """A log's branches when the checkpoint was taken, and the bytes that they count towards the author's quota."""
 
     branches: Sequence[Branch] = ()

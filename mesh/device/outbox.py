@@ -11,7 +11,7 @@ the queue still overflows, the link is closed, and anti-entropy catches up after
 import heapq
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.device.chunks import read_chunk, split_chunk
@@ -22,6 +22,7 @@ from mesh.replication.frontier import Segment
 from mesh.replication.messages import BatchMessage, TransferPlan, encode_message
 from mesh.replication.plumtree import PUSHED_BYTES_MAX
 from mesh.replication.priority import transfer_rank
+from mesh.values import replace
 
 COALESCE_BYTES: Final = 64 * 1024
 """Chunks are added to a write until it reaches this size."""

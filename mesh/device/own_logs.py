@@ -8,8 +8,9 @@ Heads advance only after a commit. If signed entries are never committed, their 
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Final, Literal
+
+from msgspec import Struct
 
 from mesh.core.chain import NONCE_BYTES, EntryBatch, Genesis, KnownHead, encode_genesis, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
@@ -23,8 +24,7 @@ type LogSlot = Lane | Literal["acknowledgements"]
 """Names one of a process's open logs: the ordinary log of a lane, or the acknowledgement log."""
 
 
-@dataclass(frozen=True, slots=True)
-class EntryDraft:
+class EntryDraft(Struct, frozen=True):
     """An unsigned entry. A draft of kind GENESIS only ensures that its lane has a log."""
 
     lane: Lane
@@ -37,8 +37,7 @@ class EntryDraft:
         return ACKNOWLEDGEMENTS if self.lane is Lane.CONTROL and self.kind in ACKNOWLEDGEMENT_KINDS else self.lane
 
 
-@dataclass(frozen=True, slots=True)
-class RecoveredLogs:
+class RecoveredLogs(Struct, frozen=True):
     """The logs of a device of which peers have returned entries."""
 
     heads: tuple[KnownHead, ...] = ()

@@ -1,7 +1,6 @@
 """Group commit: the appends that arrive during one disk sync share the next."""
 
 from collections.abc import Callable, Container, Sequence
-from dataclasses import replace
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -17,6 +16,7 @@ from mesh.node.events import Entry
 from mesh.node.index import APPLICATION_LANE
 from mesh.shell.devices.host import Host
 from mesh.shell.storage.own_logs import LogWriter
+from mesh.values import replace
 
 _QUOTA_SHARE_MAX: Final = 0.99
 """No entry begins beyond this, so that peers never refuse one."""

@@ -7,7 +7,7 @@ import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final
@@ -31,6 +31,7 @@ from mesh.replication.events import BatchImported
 from mesh.replication.frontier import Branch, LogState, Segment, entry_count
 from mesh.shell.storage.store import BatchStore
 from mesh.shell.system.files import CannotRead, read_file
+from mesh.values import replace
 
 _SMALL_FILE_BYTES: Final = 32 * 1024
 """A smaller file is rewritten with the entries that follow it, so that frequent calls do not pile up files."""

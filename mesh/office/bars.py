@@ -2,7 +2,6 @@
 
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +22,7 @@ from mesh.payments.views.lists.bar_names import BarNames
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.values import replace
 
 DEFAULT_METHODS: Final = frozenset(OPTIONAL_METHODS) - {PaymentMethod.CASH}
 CARD: Final = "card"

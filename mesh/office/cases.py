@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate
@@ -40,6 +40,7 @@ from mesh.payments.views.wristbands.resolution import (
     require_decision_rules,
 )
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, find_device, open_authority
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

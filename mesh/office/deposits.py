@@ -12,7 +12,6 @@ Deposits are identified by name here, because concurrent lists can give one numb
 
 import re
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
 from typing import Final
 
 from mesh.office.spreadsheets.grid import Note, quoted
@@ -21,6 +20,7 @@ from mesh.office.spreadsheets.sheet import format_problems
 from mesh.payments.entries.catalogue import Catalogue, Product
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.lists.stock import SalesCounter
+from mesh.values import replace
 
 _GENERATED_NAME: Final = re.compile(r"Deposit( [\d.]+)?")
 _WAY_OUT: Final = "To sell it instead, untick Returnable in its row of the office's table."

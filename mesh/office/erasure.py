@@ -7,7 +7,7 @@ longer asks to pay it, and the balance can expire. So an erasure always names th
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -28,6 +28,7 @@ from mesh.payments.views.wristbands.number import find_wristband, wristband_numb
 from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.untrusted_reissues import untrusted_partners
+from mesh.values import replace
 
 _BACKUP_NAMES: Final = ("*.age", "*.tar", "*.tar.gz", "*.tgz")
 _NO_LOSS_TO_GUEST: Final = frozenset(

@@ -1,6 +1,5 @@
 """The worst-case loss under a plan's or an event's limits."""
 
-from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -20,6 +19,7 @@ from mesh.payments.remedies import advise
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.membership.chip_keys import KeySettings
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.values import replace
 
 READERS_ASSUMED: Final = 10
 """Until two readers are enrolled."""

@@ -11,7 +11,7 @@ A sheet is durable before any of its codes is shown. Only digests are stored, so
 
 import secrets
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -31,6 +31,7 @@ from mesh.payments.remedies import Refusal, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 from mesh.shell.join.welcome import WELCOME_FILE, ensure_welcome
 from mesh.shell.system.files import AlreadyExists, CannotRead, read_file, write_new_file
+from mesh.values import replace
 
 SHEETS_DIRECTORY: Final = "sheets"
 

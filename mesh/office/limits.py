@@ -1,7 +1,6 @@
 """The offline limits and till caps as settings, and changes to them. :mod:`.formats.offline_limits` applies them."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -18,6 +17,7 @@ from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.setting_types import AMOUNT, Setting, ValueType
 from mesh.payments.views.config.settings import PER_TAP_CAP
+from mesh.values import replace
 
 _DIGITS_MAX: Final = 30
 

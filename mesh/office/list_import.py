@@ -6,7 +6,7 @@ closed meanwhile. With `dry_run`, no file changes.
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import entry_points
 from pathlib import Path
@@ -65,6 +65,7 @@ from mesh.payments.views.lists.price_review import PriceReview, review_prices
 from mesh.payments.views.lists.stock import SalesCounter, stocked_products
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
+from mesh.values import replace
 
 PRICES_GROUP: Final = "tapmesh.prices"
 

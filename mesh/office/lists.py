@@ -8,7 +8,7 @@ manager knows. Vouchers need no entry, because registers verify them with a shar
 import secrets
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -34,6 +34,7 @@ from mesh.payments.remedies import Refusal, UseNewestRules
 from mesh.payments.views.lists.catalogue import product_name
 from mesh.payments.views.lists.numbering import stable_numbers
 from mesh.payments.views.register.voucher_number import SERIAL_DIGITS, make_voucher_number
+from mesh.values import replace
 
 _PIN_MIN: Final = 1000
 _PINS: Final = 9000

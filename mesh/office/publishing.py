@@ -6,7 +6,6 @@ The overlay links it to a few devices per zone, so it then dials the other devic
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import replace
 from itertools import batched
 from typing import Final
 
@@ -23,6 +22,7 @@ from mesh.replication.priority import Priority, priority_of
 from mesh.replication.progress import PeerProgress
 from mesh.shell.net.discovery_events import PeerFound
 from mesh.shell.net.network import Endpoint, Network
+from mesh.values import replace
 
 _FIRST_S: Final = 10.0
 """Timeout for the first device; discovery takes two or three seconds."""

@@ -13,7 +13,7 @@ can confirm that the directory was only moved (:func:`confirm_moved`), which kee
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate
@@ -26,6 +26,7 @@ from mesh.payments.running.device import Device
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, Authority, open_authority
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin, has_recovered_before, record_location
 from mesh.shell.system.lock import StoreInUse
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ then rotates the bundle key. Rules:
 
 import secrets
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -46,6 +46,7 @@ from mesh.payments.running.key_distribution import KeyRotation, rotate
 from mesh.payments.views.config.document import VenueConfig
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, Authority, find_device, open_authority
 from mesh.shell.identity.restore_detection import was_copied
+from mesh.values import replace
 
 _GAP_MAX: Final = 1 << 16
 """The most statement numbers that a restored authority skips."""

@@ -1,7 +1,7 @@
 """The venue's settings as an operator types them: those of a new event, and changes to them."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
@@ -30,6 +30,7 @@ from mesh.payments.views.config.automerge_document import NO_FISCAL, ConfigEdit,
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import SELLER_OPTIONS
 from mesh.payments.views.config.settings import CASH_ROUNDING, FISCAL, PER_TAP_CAP, settings_in
+from mesh.values import replace
 
 _NAMES_MAX: Final = 5
 

@@ -9,7 +9,6 @@ import secrets
 import shutil
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from itertools import batched
 from pathlib import Path
 from typing import Final
@@ -81,6 +80,7 @@ from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.system.files import make_new_directory, rename_into_place, require_absent, write_new_file
 from mesh.shell.system.lock import StoreInUse
+from mesh.values import replace
 
 _ZONES_PER_EDIT: Final = 200
 """This many of the longest device and zone names fit in one entry."""

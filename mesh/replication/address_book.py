@@ -12,7 +12,7 @@ A device that does not answer is not forgotten, because it may be switched on ag
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import filterfalse, zip_longest
 
 from mesh import limits
@@ -20,6 +20,7 @@ from mesh.core.zone import plain_zone
 from mesh.replication.contacts import Address, Contact
 from mesh.replication.messages import Contacts
 from mesh.replication.overlay_events import CandidateFound, CandidateLost
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

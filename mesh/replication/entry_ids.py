@@ -4,8 +4,9 @@ Only a revocation needs them, so they are filed in pages of a table, and assembl
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
+
+from msgspec import Struct
 
 from mesh.core.entry import Position
 from mesh.core.tables import Table, Tables
@@ -15,8 +16,7 @@ _PAGE_BYTES: Final = 32 * ID_PREFIX_BYTES
 """A page is closed at this size. Each checkpoint rewrites the open page of every log that grew."""
 
 
-@dataclass(slots=True)
-class IdSegment:
+class IdSegment(Struct):
     """Consecutive entries of one chain, as concatenated id prefixes. `prev` identifies the entry before the first."""
 
     first_seq: int
@@ -39,8 +39,7 @@ class IdSegment:
         return self.first_seq == other.end_seq and self.prev == bytes(other.ids[-ID_PREFIX_BYTES:])
 
 
-@dataclass(frozen=True, slots=True)
-class Span:
+class Span(Struct, frozen=True):
     """The part of a segment, `first_seq` to `last_seq` inclusive, that leads up to a cutoff."""
 
     segment: IdSegment

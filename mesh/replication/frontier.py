@@ -13,9 +13,10 @@ and are compared less often, so that a misbehaving author cannot keep the main d
 import hashlib
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from itertools import groupby, takewhile
 from typing import Final
+
+from msgspec import Struct, field
 
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
@@ -36,16 +37,14 @@ class TooManyLogs(PeerError):
     """A device has more logs, or larger ones, than its quota allows."""
 
 
-@dataclass(frozen=True, slots=True)
-class DetachedSegment:
+class DetachedSegment(Struct, frozen=True):
     """A stored range of entries whose predecessor is missing."""
 
     from_seq: int
     tip: Position
 
 
-@dataclass(frozen=True, slots=True)
-class LogSummary:
+class LogSummary(Struct, frozen=True):
     """The heads and detached segments of a log, as advertised to peers."""
 
     log_id: bytes
@@ -53,8 +52,7 @@ class LogSummary:
     detached: tuple[DetachedSegment, ...]
 
 
-@dataclass(slots=True)
-class Branch:
+class Branch(Struct):
     """A contiguous range of entries that follows the id `prev`. `number` is local to this node and starts at 0."""
 
     number: int
@@ -74,8 +72,7 @@ class Branch:
             self.tips = _thin_tips(self.tips)
 
 
-@dataclass(frozen=True, slots=True)
-class Segment:
+class Segment(Struct, frozen=True):
     """An inclusive range of seqs on one branch: the unit in which the store is read."""
 
     branch: int
@@ -83,8 +80,7 @@ class Segment:
     last_seq: int
 
 
-@dataclass(slots=True)
-class LogState:
+class LogState(Struct):
     """The branch structure of one log, without its entries."""
 
     log_id: bytes

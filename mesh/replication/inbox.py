@@ -7,7 +7,6 @@ if the peer had sent several shorter ones, so every step leaves the frontier, th
 import math
 from collections import deque
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.chain import EntryBatch, encode_batch, validate_batch
@@ -16,6 +15,7 @@ from mesh.replication.deferral import LinkMessage
 from mesh.replication.frontier import Frontier
 from mesh.replication.ingest import authenticate
 from mesh.replication.messages import Announce, BatchMessage, FrontierPart, Message
+from mesh.values import replace
 
 STEP_ENTRIES_MAX: Final = 128
 """The work of a register's step. Shorter ones would slow down a bulk transfer: each verifies a signature."""

@@ -31,7 +31,6 @@ import math
 from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
 from contextlib import contextmanager
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
@@ -64,6 +63,7 @@ from mesh.replication.revocation_notice import build_notices, verify_notice
 from mesh.replication.session import Session
 from mesh.replication.survey import Surveyor
 from mesh.replication.waits import Waits
+from mesh.values import replace
 
 KEEPALIVE_EARLY_S: Final = 0.25
 """Keepalives due within this window are sent together, so that the radio wakes once for all links."""

@@ -1,12 +1,11 @@
 """What `DurabilityTracker` reports. The status of a stopped device uses it without loading the protocol."""
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 
 
-@dataclass(frozen=True, slots=True)
-class OwnLogReplicas:
+class OwnLogReplicas(Struct, frozen=True):
     """The replication state of one of this device's own logs.
 
     `kept_by_one` and `kept_by_two` are the highest seqs that are durable on at least one and two peers, or -1.

@@ -13,7 +13,8 @@ The result does not depend on the order or repetition of the inputs. In the publ
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
@@ -33,8 +34,7 @@ _CONTRADICTIONS_MAX = 7
 """The number of contradictory statements that :meth:`TrustView.revision` can distinguish."""
 
 
-@dataclass(slots=True)
-class _Log:
+class _Log(Struct):
     serial: int
     ids: EntryIds
     contested_from: int | None = None
@@ -42,8 +42,7 @@ class _Log:
     """The cached ancestors of each effective cutoff; None if stale."""
 
 
-@dataclass(frozen=True, slots=True)
-class LogTrust:
+class LogTrust(Struct, frozen=True):
     """The trust status of one log. `counted_to` is its last trusted seq, or None if no entry is trusted.
 
     `contested_from` is the seq of its first fork or bad signature. `cuts` has its cutoff in each current revocation.

@@ -26,7 +26,7 @@ from. docs/design/simulator.md describes every key, fault, action and adversary.
 import random
 import tomllib
 from collections.abc import Mapping
-from dataclasses import MISSING, dataclass, field, fields, is_dataclass, replace
+from dataclasses import MISSING, dataclass, field, fields, is_dataclass
 from enum import Enum
 from pathlib import Path
 from types import UnionType
@@ -38,6 +38,7 @@ from mesh.errors import LocalError
 from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
 from mesh.payments.entries.rules import RULES_LATEST, RULES_SELLING
 from mesh.replication.overlay import LINKS_WANTED
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from email.utils import formatdate
 from functools import partial
 from http import HTTPStatus
@@ -23,6 +23,7 @@ import trio
 from mesh.core.codec import TooLarge
 from mesh.errors import PeerError
 from mesh.limits import HTTP_HEAD_BYTES_MAX, HTTP_IDLE_S_MAX, HTTP_SILENCE_S_MAX
+from mesh.values import replace
 from mesh.web.connection_limit import ConnectionLimit, Overloaded, Slot
 from mesh.web.keepalive import KEEPALIVE_PREFERENCE, run_with_background, send_keepalives, wants_keepalives
 

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
 from typing import Final
@@ -15,6 +15,7 @@ from prometheus_client.utils import floatToGoString
 
 from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.monitoring.samples import Histogram, MetricType, Sample
+from mesh.values import replace
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import Request, Response
 from mesh.web.server import serve_client

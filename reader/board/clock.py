@@ -3,7 +3,6 @@
 import json
 import time
 from contextlib import suppress
-from dataclasses import replace
 from typing import Final
 
 import trio
@@ -15,6 +14,7 @@ from mesh.payments.formatting.labels import format_local_time
 from mesh.payments.running import clock
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
+from mesh.values import replace
 from reader.board.device import OFFICE_CLOCK_FILE, BoardDevice
 from reader.board.machine import Machine
 from reader.board.plan import CLOCK_UNIT

@@ -1,10 +1,11 @@
 """What an emulated chip stores besides its main memory: keys, failure counters, file settings and the other files."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import Value
 from mesh.payments.formats.chip_keys import KEY_NUMBERS
+from mesh.values import replace
 from reader.chips.ntag424_layout import FACTORY_KEY, FACTORY_SETTINGS, FREE, NDEF_FILE, FileSettings, Mode
 
 FACTORY_CAPABILITIES: Final = bytes.fromhex("001720010000ff0406e104010000000506e10500808283").ljust(32, b"\x00")

@@ -7,7 +7,7 @@ version 2 and a sixth field (:mod:`.hidden_state`). Real chips have no history; 
 
 import os
 import secrets
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +23,7 @@ from mesh.payments.entries.wristband_record import (
     decode_record,
 )
 from mesh.shell.system.files import replace_path
+from mesh.values import replace
 from reader.chips.hidden_state import FACTORY_STATE, HiddenState
 from reader.chips.iso_dep import FILE_BYTES, NDEF_BYTES, SERIAL_BYTES, SLOTS
 from reader.chips.ntag21x import PAGE_BYTES

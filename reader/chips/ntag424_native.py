@@ -5,11 +5,11 @@ Not modelled: SetConfiguration, LRP, AuthenticateEV2NonFirst, GetCardUID, the or
 """
 
 from collections.abc import Callable
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from mesh.payments.formats.chip_keys import ADMIN_KEY, KEY_NUMBERS
+from mesh.values import replace
 from reader.chips import secure_messaging as crypto
 from reader.chips.hidden_state import FILE_NUMBERS, HiddenState, StoredKey
 from reader.chips.ntag424_layout import DATA_HEADER_BYTES, FREE, NDEF_FILE, NEVER, FileSettings, Mode, Native, Status

@@ -4,9 +4,9 @@ Follows NXP's data sheet, rev. 3.2. The configuration pages, the password includ
 activation. Not modelled: the bits that freeze lock bits, the counter, the mirror and the originality signature.
 """
 
-from dataclasses import replace
 from typing import Final
 
+from mesh.values import replace
 from reader.chips import ntag21x
 from reader.chips.hidden_state import FACTORY_STATE, HiddenState
 

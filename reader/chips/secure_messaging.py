@@ -8,13 +8,14 @@ MAC covers the session's transaction identifier and command counter, so a messag
 
 import hmac
 import zlib
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final
 
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.cmac import CMAC
 
 from mesh.errors import PeerError
+from mesh.values import replace
 
 BLOCK_BYTES: Final = 16
 MAC_BYTES: Final = 8

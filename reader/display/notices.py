@@ -1,11 +1,12 @@
 """The texts, light and sound of every notice. Payment methods define further notices in their own modules."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.kinds import Operation, Role
 from mesh.messages import Message, _, adapt, sentences, with_console_text
+from mesh.values import replace
 from reader.display.panel_parts import Light, Sound
 from reader.messages import NOT_CHARGED, Situation, type_or_touch
 from reader.orders.intent import Basket, Intent

@@ -8,7 +8,6 @@ Panels do not show the network's state, which makes no difference to a sale. A r
 place of READY.
 """
 
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation, Role
@@ -17,6 +16,7 @@ from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.replication.backlog import Backlog
+from mesh.values import replace
 from reader.display import assistance, balance_text, payment_panels, payment_text, prompts
 from reader.display.breakdown import break_down
 from reader.display.correction_text import correction_prompt, correction_result

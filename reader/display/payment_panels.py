@@ -1,11 +1,11 @@
 """Panels for split payments and for payment methods other than wristbands."""
 
-from dataclasses import replace
 from typing import Final
 
 from mesh.messages import _, sentences, with_full_stop
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.formats.currency import Currency
+from mesh.values import replace
 from reader.display import prompts
 from reader.display.panel_parts import Choice, Light, Panel
 from reader.display.payment_text import (

@@ -7,7 +7,6 @@ recognise the wristband and reset it. No real event accepts these keys.
 import hashlib
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -22,6 +21,7 @@ from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields
 from mesh.shell.identity.enrolment import make_device
+from mesh.values import replace
 from reader.orders.intent import NO_SALES
 from reader.program.journal import DeviceJournal
 from reader.tap.venue_views import VenueViews

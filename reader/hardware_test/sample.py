@@ -3,12 +3,12 @@
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
 from typing import Final
 
 from mesh.errors import LocalError
 from mesh.payments.entries.packed_record import derive_chip_password
 from mesh.payments.entries.wristband_record import BadWristbandRecord
+from mesh.values import replace
 from reader.card import BLANK_SLOT, record_of
 from reader.chips.iso_dep import SLOTS
 from reader.chips.link import ChipLink, HardwareAntenna, open_driver

@@ -2,13 +2,13 @@
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from dataclasses import replace
 from typing import Final
 
 import trio
 
 from mesh.core.kinds import Operation
 from mesh.errors import LocalError
+from mesh.values import replace
 from reader.chips.iso_dep import INS_READ_BINARY, INS_UPDATE_BINARY, SELECT_NDEF, SELECT_TYPE_4, STATUS_OK
 from reader.chips.link import ChipLink
 from reader.chips.ntag21x import WRITE

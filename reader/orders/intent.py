@@ -1,7 +1,7 @@
 """The stages of one tap: a basket waits for a wristband, and an intent is its write-ahead record on disk."""
 
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
@@ -29,6 +29,7 @@ from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.cash_rounding import NO_ROUNDING, round_cash
 from mesh.payments.formats.tap_labels import ALLOWANCE
 from mesh.payments.views.giveaways.deposits import net_deposits_minor
+from mesh.values import replace
 from reader.orders.operations import (
     BALANCE_SYNC,
     CASH_DIRECTIONS,

@@ -11,7 +11,7 @@ numbers, commas and keywords. The names therefore decide how it is read:
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import product
 from typing import Final, NamedTuple
 
@@ -20,6 +20,7 @@ from mesh.limits import SALE_LINES_MAX
 from mesh.messages import _
 from mesh.payments.entries.sale import DiscountReason
 from mesh.payments.formats.currency import BadAmount, Currency
+from mesh.values import replace
 from reader.orders.name_index import NameIndex, fold
 
 REASONS: Final = {reason.name.lower(): reason for reason in DiscountReason if reason}

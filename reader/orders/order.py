@@ -5,7 +5,7 @@ with negated lines. Without a price list, an order is a single line with the typ
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from mesh.core.codec import Value
 from mesh.core.kinds import Operation
@@ -17,6 +17,7 @@ from mesh.payments.entries.sale import NONCE_BYTES, LineKind, Order, SaleBody, T
 from mesh.payments.entries.supplement import Supplement
 from mesh.payments.formats.cash_rounding import NO_ROUNDING, round_cash
 from mesh.payments.formats.tap_labels import with_goods
+from mesh.values import replace
 from reader.orders.operations import TOP_UPS
 
 

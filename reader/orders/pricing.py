@@ -10,7 +10,7 @@ was started, and product numbers. The guest therefore pays the prices that the s
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.errors import LocalError
@@ -22,6 +22,7 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.views.lists.catalogue import CatalogueView
 from mesh.payments.views.register.open_product import OPEN_PRODUCT, open_product
 from mesh.payments.views.register.vat import net_amounts
+from mesh.values import replace
 from reader.orders.item_list import split_items
 from reader.orders.name_index import NameIndex
 from reader.orders.order import summarise

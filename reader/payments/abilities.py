@@ -1,7 +1,7 @@
 """The description of what a register can do, from which its prompts, buttons and `help` are built."""
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.kinds import Operation, Role
@@ -12,6 +12,7 @@ from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.cash_rounding import NO_ROUNDING
 from mesh.payments.views.config.bars import ALL_METHODS
 from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillTotals, tap_totals
+from mesh.values import replace
 from reader.orders.intent import Basket, Intent
 from reader.orders.operations import BALANCE_SYNC, signed_operation
 from reader.wristbands.order_checks import check_order, next_tap

@@ -12,12 +12,12 @@
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 
 from mesh.limits import SALE_TENDERS_MAX
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import OrderLine
 from mesh.payments.formats.tap_labels import states_goods
+from mesh.values import replace
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments.table import HANDLERS
 

@@ -1,10 +1,9 @@
 """Split payments: the effect of a committed or aborted tap on the partially paid order (`saved`)."""
 
-from dataclasses import replace
-
 from mesh.core.kinds import Operation
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import derive_tap_id
+from mesh.values import replace
 from reader.orders.intent import Basket, Intent
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder

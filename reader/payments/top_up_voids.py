@@ -9,13 +9,13 @@
    outcome.
 """
 
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.messages import _
 from mesh.payments.entries.card_refund import CardRefund, RefundState
 from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.values import replace
 from reader.messages import type_or_touch
 from reader.orders.intent import Intent
 from reader.orders.operations import TOP_UP_VOID

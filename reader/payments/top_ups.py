@@ -4,13 +4,13 @@ A top-up is paid in cash unless staff choose `card` before the tap. It then beco
 sale, so that no timeout, decline or power cut loses the charge. Its tap or `cancel` ends it. It has no SALE entry.
 """
 
-from dataclasses import replace
 from typing import Final
 
 from mesh.messages import _, sentences
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.supplement import Supplement
 from mesh.payments.views.wristbands.caps import ZERO_TOTALS
+from mesh.values import replace
 from reader.messages import type_or_touch
 from reader.orders.intent import Basket, Intent
 from reader.orders.operations import TOP_UP_VOID, TOP_UPS, WITHOUT_RECEIPT

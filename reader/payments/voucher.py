@@ -7,7 +7,6 @@
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
@@ -21,6 +20,7 @@ from mesh.payments.views.register.voucher_number import (
     voucher_value,
 )
 from mesh.payments.views.register.vouchers import Redemption
+from mesh.values import replace
 from reader.messages import type_or_touch
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments import handler

@@ -1,7 +1,7 @@
 """Reader startup, wiring and shutdown. Payment decisions are made in :mod:`reader.tap`, not here."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -24,6 +24,7 @@ from mesh.shell.net.network import Endpoint
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.garbage_collector import GcPauseTimer
 from mesh.shell.system.output import Output
+from mesh.values import replace
 from reader.chips.profile import Antenna
 from reader.display.translation import ENGLISH, Translator
 from reader.payments.abilities import Abilities

@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 from contextlib import nullcontext
-from dataclasses import replace
 
 from mesh.core.kinds import Kind
 from mesh.payments.entries.sale import decode_sale
 from mesh.payments.running.device import Device
+from mesh.values import replace
 from reader.orders.intent import OpenIntent, SalesState, decode_open_intents
 from reader.orders.saved_order import split_intent_rows
 from reader.program.disk_check import DiskHealth

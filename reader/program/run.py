@@ -1,7 +1,6 @@
 """Start, run and stop a reader. Shared by `tapmesh reader run` and `tapmesh stall open`."""
 
 from contextlib import closing
-from dataclasses import replace
 from functools import partial
 
 import mesh.shell.net.discovery  # noqa: F401  (loading it on first use could delay a tap)
@@ -12,6 +11,7 @@ from mesh.payments.views.config.own_settings import OwnSettings
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_input import take_fifo_backlog
+from mesh.values import replace
 from reader.chips.link import BadDevicePath
 from reader.chips.profile import Antenna, NoReaderDevice
 from reader.chips.radio import NO_DEVICE, LazyRadio, open_radio

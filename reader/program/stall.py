@@ -15,7 +15,6 @@ import shutil
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -51,6 +50,7 @@ from mesh.shell.system.files import (
     write_new_file,
 )
 from mesh.shell.system.lock import StoreInUse, lock_directory, try_locking
+from mesh.values import replace
 from reader.register.state import read_register_state
 
 ZONE: Final = "stall"

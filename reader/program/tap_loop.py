@@ -7,7 +7,6 @@ thread handoffs that each cost as much as a signature. A crash leaves a durable 
 
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -21,6 +20,7 @@ from mesh.payments.entries.tap_body import TAP_ID_BYTES
 from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.shell.system.tap_delays import TAP_DELAYS, timed_commit, timed_lock
+from mesh.values import replace
 from reader.card import BLANK_SLOT
 from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.ntag424 import Ntag424Chip

@@ -5,10 +5,11 @@ balance enquiry or a declined order therefore changes nothing, and a tear leaves
 that a blank imitation of a wristband that this device knows is declined before it is given that wristband's keys.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.payments.formats.wristband_id import KEYED_SERIAL
+from mesh.values import replace
 from reader.card import BLANK_SLOT
 from reader.chips.ntag424 import Ntag424Chip
 from reader.chips.profile import ChipIdentity, ChipObstacle, ChipProfile

@@ -2,7 +2,6 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from functools import partial
 from math import ceil
 
@@ -11,6 +10,7 @@ import trio
 from mesh.messages import _
 from mesh.payments.entries.staff import NO_CASHIER, Cashier
 from mesh.payments.running.device import Device
+from mesh.values import replace
 from reader.register.drawer import Drawer, RegisterError, WrongPin
 from reader.register.state import CONSOLE, RegisterState, SignIns
 

@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import replace
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.device.own_logs import EntryDraft
@@ -26,6 +25,7 @@ from mesh.payments.views.wristbands.reimbursements import (
     reimbursable_minor,
 )
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
+from mesh.values import replace
 from reader.orders.giveaways import giveaway_drafts
 from reader.wristbands.statement import disputed_sides
 

@@ -4,7 +4,6 @@ Taps continue while the day is being closed, so closing is optimistic: it retrie
 """
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -28,6 +27,7 @@ from mesh.payments.views.sales.log_order import RegisterLog
 from mesh.payments.views.workplaces import stated_journal
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.storage.store import BatchStore
+from mesh.values import replace
 from reader.display.notices import CONFIRM_SERVED
 from reader.orders.giveaways import giveaway_drafts
 from reader.orders.saved_order import REGISTER_KEY, split_intent_rows

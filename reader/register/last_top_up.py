@@ -5,7 +5,6 @@ rest (:mod:`reader.payments.top_up_voids`).
 """
 
 from collections.abc import Container, Iterable, Iterator
-from dataclasses import replace
 from itertools import chain, pairwise, takewhile
 from typing import NamedTuple
 
@@ -23,6 +22,7 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord
 from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import Device
 from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillCap
+from mesh.values import replace
 from reader.orders.operations import TOP_UPS
 from reader.orders.recorded_top_up import RecordedTopUp
 from reader.register.drawer import RegisterError

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain, pairwise
 from typing import Final
@@ -25,6 +25,7 @@ from mesh.payments.views.register.predecessors import PerpetualTotals, carried_t
 from mesh.payments.views.sales.log_order import money_logs
 from mesh.replication.frontier import Branch, LogState, Segment
 from mesh.shell.storage.store import BatchStore
+from mesh.values import replace
 from reader.orders.intent import SalesState
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder

@@ -7,7 +7,7 @@ agree to the cent with every report.
 import unicodedata
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from rich.cells import cell_len
@@ -17,6 +17,7 @@ from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.sales.postings import PAYMENT_ACCOUNTS, sale_postings
 from mesh.payments.views.sales.totals import vat_by_rate
+from mesh.values import replace
 from reader.payments.table import HANDLERS
 
 type Translate = Callable[[str], str]

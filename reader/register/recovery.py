@@ -7,7 +7,6 @@ A copy of the register that runs elsewhere also returns entries, without end. It
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import replace
 from typing import Final
 
 import trio
@@ -25,6 +24,7 @@ from mesh.payments.views.sales.journal import fields_of
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Json
+from mesh.values import replace
 from reader.display.panel_parts import Light, Panel
 from reader.register.drawer import Drawer
 from reader.register.own_sales import scan_own_entries

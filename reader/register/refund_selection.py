@@ -6,7 +6,7 @@ However a sale is divided, its refunds sum exactly to it: the amounts in every l
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from mesh.errors import LocalError
 from mesh.messages import _, message_of
@@ -17,6 +17,7 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.views.register.open_product import OPEN_PRODUCT
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.register.vat import refund_net_amounts
+from mesh.values import replace
 from reader.orders.item_list import AMOUNT, TIP, Item, amount_of, split_items
 from reader.orders.name_index import NameIndex
 from reader.orders.order import CheckoutOrder, OrderPayment

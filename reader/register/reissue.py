@@ -13,7 +13,6 @@ Unless the old wristband was just tapped, the command ends in `code 7K2M0-XW4Q1`
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -36,6 +35,7 @@ from mesh.payments.views.wristbands.reissues import outgoing_reissues, record_af
 from mesh.payments.views.wristbands.replacements import current_replacements
 from mesh.payments.views.wristbands.statement import AccountStatement, records_replaced, wristband_statement
 from mesh.payments.views.wristbands.witnesses import witnessing_taps
+from mesh.values import replace
 from reader.display import assistance
 from reader.register.dispute import reimburse_side, reimbursement_text
 from reader.register.ownership import AtCounter, Proof, check_manager_pin, clear_replacement

@@ -5,7 +5,6 @@ delay or undo the close.
 """
 
 from collections.abc import Callable
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -17,6 +16,7 @@ from mesh.payments.running.device import Device
 from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.register.day import BusinessDay
 from mesh.payments.views.register.z_report import ReportHeading, z_report_fields, z_report_lines
+from mesh.values import replace
 from reader.display.panel_parts import Light, Panel
 from reader.messages import type_or_touch
 from reader.register.drawer import Drawer, RegisterError

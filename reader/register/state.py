@@ -9,13 +9,14 @@ Earlier releases also stored only the first two or four fields.
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.errors import StorageError
 from mesh.limits import INTENT_BYTES_MAX, SCREENS_REMEMBERED_MAX
 from mesh.payments.entries.staff import NO_CASHIER
+from mesh.values import replace
 from reader.orders.saved_order import REGISTER_KEY
 from reader.register.wrong_pins import WrongPins
 

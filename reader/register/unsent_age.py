@@ -15,12 +15,13 @@ Sales within :data:`GROUP_MS` of each other share the age of the first.
 """
 
 from collections import deque
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.errors import PeerError
 from mesh.limits import UNSENT_BYTES_MAX, UNSENT_GROUPS_MAX
+from mesh.values import replace
 
 GROUP_MS: Final = 300_000
 _VERSION: Final = 1

@@ -4,12 +4,12 @@ The register refuses the page's command. The page asks for the amount, and sends
 """
 
 import re
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import NONCE_BYTES
+from mesh.values import replace
 from reader.orders.intent import Basket
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay

@@ -5,7 +5,7 @@ report, appears only on the screen that asked for it.
 """
 
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cache, partial
 from typing import Final
 
@@ -14,6 +14,7 @@ import trio
 from mesh.messages import join
 from mesh.payments.formats.currency import Currency
 from mesh.replication.backlog import Backlog
+from mesh.values import replace
 from reader.display import panels
 from reader.display.panel_parts import CheckoutStatus, Choice, Light, NightStatus, Panel, ScreenState, Sound
 from reader.orders.order_id import id_in_nonce

@@ -1,11 +1,11 @@
 """The commands `open` and `close`, and what `float`, `count` and `sign in` mean for the night."""
 
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Final, Protocol
 
 from mesh.messages import _, sentences
 from mesh.payments.device.closing import ReaderNight
+from mesh.values import replace
 from reader.display.night_text import CLOSE, OPEN, counted_text, night_status, night_text
 from reader.display.panel_parts import NightStatus, Panel
 from reader.register.commands import Register, RegisterResult

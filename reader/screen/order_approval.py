@@ -1,7 +1,6 @@
 """Submit the checkout's commands to :meth:`reader.register.permissions.Permissions.authorise`."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Final
 
 from mesh.messages import _
@@ -11,6 +10,7 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import Device
 from mesh.payments.views.wristbands.refunds import refundable_minor, refunded_minor
 from mesh.payments.views.wristbands.view import WristbandsView
+from mesh.values import replace
 from reader.orders.giveaways import giveaway_of
 from reader.orders.intent import Basket, Intent
 from reader.orders.order import CheckoutOrder

@@ -8,7 +8,7 @@ import errno
 import json
 from collections import deque
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
@@ -26,6 +26,7 @@ from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.listeners import open_listeners
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.output import log_to_stderr
+from mesh.values import replace
 from mesh.web.access import is_same_token, load_or_create_token, new_token
 from mesh.web.connection_limit import ConnectionLimit, Slot
 from mesh.web.http import JSON, ProtocolSwitch, Request, Response, serve_connection

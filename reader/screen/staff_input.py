@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from contextlib import nullcontext
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -15,6 +14,7 @@ from mesh.messages import _, message_of
 from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.running.device import Device
 from mesh.payments.service.notice_text import author_name
+from mesh.values import replace
 from reader.display.notices import in_context
 from reader.orders.intent import Basket
 from reader.orders.pricing import at_current_prices, price_open_amount

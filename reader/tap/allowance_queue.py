@@ -1,10 +1,10 @@
 """A queue of crew allowances: one order that is armed again after each wristband, until it ends like any other."""
 
-from dataclasses import replace
 from hashlib import sha256
 
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
 from mesh.payments.formats.tap_labels import ALLOWANCE, with_prefix
+from mesh.values import replace
 from reader.orders.intent import Basket, Intent
 
 

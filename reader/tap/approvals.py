@@ -1,12 +1,12 @@
 """Ties each approval that this reader requests to one order, and releases it if that order ends without its tap."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import CREDITS, HASH_PREFIX_BYTES
 from mesh.payments.formats.approval import Approval, tap_digest
 from mesh.payments.formats.online_check import CheckRequest
+from mesh.values import replace
 from reader.orders.intent import Basket
 from reader.tap import phases
 from reader.tap.state import TapState

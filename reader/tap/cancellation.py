@@ -6,12 +6,12 @@ were paid, and they become an unfinished tap, which blocks nothing. Only the off
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 from enum import Enum, auto
 
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.formats.tap_labels import UNTAPPED_REST, with_prefix
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.values import replace
 from reader.orders.intent import Basket, Intent, OpenIntent, next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder

@@ -4,11 +4,11 @@ No tap can take more than a record has, so a wristband that shows too little fir
 no green light. The payout is then armed again, and completes if the wristband stays on the reader.
 """
 
-from dataclasses import replace
 from hashlib import sha256
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
+from mesh.values import replace
 from reader.orders.intent import Basket, Intent
 from reader.orders.order_id import nonce_with_id, order_id_of
 from reader.tap.events import Show, TapNotice

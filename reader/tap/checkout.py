@@ -16,7 +16,6 @@ Actions run one at a time, in order. The effects of a response join the end of t
 
 from collections import deque
 from collections.abc import Callable, Container, Sequence
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
@@ -34,6 +33,7 @@ from mesh.payments.entries.wristband_record import decode_record, key_id, reader
 from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.online_check import CheckRequest
 from mesh.payments.views.wristbands.standing import WristbandStanding
+from mesh.values import replace
 from reader.card import UnreadableWristband, ValidWristband, record_of, seal
 from reader.orders.giveaways import giveaway_drafts, giveaway_of
 from reader.orders.intent import NO_SALES, Intent, IntentDraft, OpenIntent, SalesState

@@ -1,7 +1,7 @@
 """Commands that staff and peripherals send to the tap loop."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final, Protocol
 
 import trio
@@ -10,6 +10,7 @@ from mesh.core.kinds import Operation
 from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.ticket import CreditPart
 from mesh.payments.formats.tap_labels import ALLOWANCE, CONFIRMED_OWNER, PURCHASE_REFUND, with_prefix
+from mesh.values import replace
 from reader.orders.intent import Basket, next_basket
 from reader.orders.order import CheckoutOrder, order_for_amount
 from reader.orders.pricing import PricedOrder

@@ -33,7 +33,6 @@ A tap that is interrupted between INTENT and COMMIT is *torn*. The rules (see al
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Final
 
 from mesh.errors import LocalError
@@ -41,6 +40,7 @@ from mesh.limits import OPEN_INTENTS_MAX
 from mesh.messages import _
 from mesh.payments.entries.wristband_record import WristbandRecord
 from mesh.payments.formats.tap_labels import goods_part
+from mesh.values import replace
 from reader.card import BlankWristband, ValidWristband
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
 from reader.orders.operations import TICKET_CREDIT, TOP_UPS, Handover

@@ -19,12 +19,11 @@ The tap machine handles one tap at a time and calls this module when a tap affec
 9. A tap pays at most the per-tap cap. The rest of the order, or of the share that `part` named, is armed next.
 """
 
-from dataclasses import replace
-
 from mesh.core.kinds import Operation
 from mesh.limits import SALE_TENDERS_MAX
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.transaction import CREDITS
+from mesh.values import replace
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.operations import TOP_UPS
 from reader.orders.order import CheckoutOrder, OrderPayment, order_for_amount

@@ -6,11 +6,12 @@ a sale that looks refundable may have been refunded.
 
 from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.messages import _
 from mesh.payments.entries.card_refund import CardRefund
+from mesh.values import replace
 from reader.orders.intent import Basket
 from reader.orders.saved_order import SavedOrder
 from reader.payments.top_up_voids import refund_order

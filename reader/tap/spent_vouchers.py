@@ -4,8 +4,7 @@ The check runs before every further payment and after a restart. It runs again o
 charged, because either can take a long time. That payment is kept, and the order waits for the rest.
 """
 
-from dataclasses import replace
-
+from mesh.values import replace
 from reader.orders.intent import Intent, next_basket
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder

@@ -1,10 +1,9 @@
 """Transitions for staff commands and timeouts: rules 5, 6, 8 and 9 of :mod:`reader.tap.machine`."""
 
-from dataclasses import replace
-
 from mesh.core.kinds import Operation
 from mesh.messages import _
 from mesh.payments.entries.transaction import CREDITS
+from mesh.values import replace
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.order_id import order_id_of
 from reader.payments.refunds import plan_refund

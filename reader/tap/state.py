@@ -1,13 +1,14 @@
 """State and context of the tap machine, and the transitions that its modules share."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from mesh.core.kinds import Operation
 from mesh.payments.formats.cash_rounding import NO_ROUNDING
 from mesh.payments.views.register.vouchers import Redemption
 from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.payments.views.wristbands.standing import WristbandStanding
+from mesh.values import replace
 from reader.card import record_of
 from reader.orders.intent import Basket, Intent, OpenIntent, next_basket
 from reader.orders.operations import TOP_UPS

@@ -15,7 +15,6 @@
 """
 
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
@@ -25,6 +24,7 @@ from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.standing import WristbandStanding
+from mesh.values import replace
 from reader.orders.intent import Basket, Intent, OpenIntent
 from reader.orders.operations import TOP_UP_VOID
 from reader.payments.split import belongs_to

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -39,6 +38,7 @@ from mesh.payments.views.wristbands.carry import inherits_from
 from mesh.payments.views.wristbands.outdated import presumed_verdict
 from mesh.payments.views.wristbands.refunds import refunds_by_tap
 from mesh.payments.views.wristbands.standing import WristbandStanding
+from mesh.values import replace
 from reader.card import BLANK_HASH, BlankWristband, ValidWristband, read_card
 from reader.tap.ports import TapVenue
 from reader.wristbands.account_usage import (

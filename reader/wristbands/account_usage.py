@@ -5,7 +5,6 @@ the debits of every copy that this reader has served or heard of.
 """
 
 from collections.abc import Callable
-from dataclasses import replace
 from itertools import pairwise
 from typing import Final, NamedTuple
 
@@ -16,6 +15,7 @@ from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.gap_search import HistoryGap
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.view import WristbandsView
+from mesh.values import replace
 from reader.wristbands.unlogged_records import balance_at_reader, held_on_chip_minor
 
 _DEBITS: Final = frozenset({Operation.SALE, Operation.PAYOUT, CORRECTED})

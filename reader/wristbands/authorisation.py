@@ -20,13 +20,14 @@ the first part rather than halfway.
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from mesh.core.kinds import Operation, Role
 from mesh.messages import _, capitalise, message_of, sentences
 from mesh.payments.entries.transaction import CREDITS
 from mesh.payments.entries.wristband_record import RECORD_VERSION, WristbandRecord
 from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillTotals, tap_totals
+from mesh.values import replace
 from reader.card import (
     AllowanceUsedUp,
     BalanceTooHigh,

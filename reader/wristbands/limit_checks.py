@@ -6,7 +6,6 @@ the guest may have spent it. The manager's PIN stands in for a check that the le
 The limits themselves are in :mod:`reader.wristbands.offline_limits`.
 """
 
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
@@ -16,6 +15,7 @@ from mesh.payments.entries.transaction import CREDITS
 from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, record_hash
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest, CheckVerdict
+from mesh.values import replace
 from reader.card import FIRST_SEQ
 from reader.orders.operations import TOP_UPS
 from reader.wristbands import decline_text, offline_limits

@@ -20,7 +20,7 @@ The offline counters are part of the signed wristband record. These rules apply,
 
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
@@ -35,6 +35,7 @@ from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.offline_limits import Limit, OfflineLimits
 from mesh.payments.formats.online_check import CheckResponse, CheckVerdict
 from mesh.payments.views.replacement_holds import ReplacementHolds
+from mesh.values import replace
 
 _US_PER_S: Final = 1_000_000
 

@@ -1,6 +1,6 @@
 """The checks that need no wristband. They run when an order is entered, and again when its tap is authorised."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from mesh.core.kinds import Operation, Role
 from mesh.limits import SALE_TENDERS_MAX
@@ -8,6 +8,7 @@ from mesh.messages import _
 from mesh.payments.entries.tap_validation import REQUIRED_ROLE
 from mesh.payments.formats.tap_labels import goods_part
 from mesh.payments.views.wristbands.caps import TillCap, TillTotals, first_exceeded_cap
+from mesh.values import replace
 from reader.orders.intent import Basket
 from reader.orders.operations import CREDIT, CREW_ALLOWANCE, TOP_UP_VOID, signed_operation
 from reader.wristbands import decline_text

@@ -5,8 +5,6 @@ purchase's record, so that no clock has to decide whether the purchase came firs
 record, so it labels its tap instead (:func:`mesh.payments.views.wristbands.late_purchases.deducted_by_ledger`).
 """
 
-from dataclasses import replace
-
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, record_hash
@@ -16,6 +14,7 @@ from mesh.payments.views.night.stale_adjustments import stale_credit_minor
 from mesh.payments.views.replacement_holds import replacement_holds
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.statement import AccountStatement, account_statement
+from mesh.values import replace
 from reader.orders.intent import Basket
 from reader.wristbands.presented import PresentedWristband
 

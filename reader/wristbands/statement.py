@@ -5,7 +5,7 @@ reader can show what was paid at a reader that failed.
 """
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.kinds import Operation, Role
@@ -16,6 +16,7 @@ from mesh.payments.views.wristbands.reimbursements import SpendBranch, spend_bra
 from mesh.payments.views.wristbands.statement import account_statement
 from mesh.payments.views.wristbands.top_up_voids import find_top_up_voids
 from mesh.payments.views.wristbands.view import WristbandsView
+from mesh.values import replace
 from reader.card import InconsistentWristband, UnreadableWristband, ValidWristband
 from reader.orders.operations import OPERATIONS, TOP_UP_VOID, OperationInfo
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal

@@ -1,7 +1,6 @@
 """What a reader's stored entries say about the records that no tap among them wrote."""
 
 from collections.abc import Container, Sequence
-from dataclasses import replace
 
 from mesh.payments.entries.transaction import BLANK, CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import (
@@ -15,6 +14,7 @@ from mesh.payments.views.wristbands.adjustments import settled_records
 from mesh.payments.views.wristbands.balance import WristbandBalance, compute_balance
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, WriterProof
+from mesh.values import replace
 from reader.card import record_of
 
 

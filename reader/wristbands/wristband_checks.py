@@ -1,12 +1,12 @@
 """The checks that need no order: a wristband is readable and genuine, and the logs hold nothing against it."""
 
 from collections.abc import Callable
-from dataclasses import replace
 
 from mesh.messages import _, sentences
 from mesh.payments.entries.wristband_record import PACKED_VERSION, WristbandRecord
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.wristbands.standing import TapRef, WristbandStanding, WristbandStatus
+from mesh.values import replace
 from reader.card import BlankWristband, InconsistentWristband, UnreadableWristband, ValidWristband
 from reader.wristbands.presented import PresentedWristband
 from reader.wristbands.refusal import DeclineReason, TapRefusal

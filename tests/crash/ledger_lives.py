@@ -7,7 +7,8 @@ fault-free reference, either at the last acknowledged step or one step later.
 import random
 from collections.abc import Mapping
 from contextlib import nullcontext, suppress
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 from typing import Final

@@ -6,7 +6,8 @@ Peers may have seen any acknowledged entry, so `shown` persists across lives to 
 
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 

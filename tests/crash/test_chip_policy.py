@@ -1,6 +1,6 @@
 """The real tap loop with keyed, locked and copied chips: what staff see, and what happens to the chip and the money."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trio

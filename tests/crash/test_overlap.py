@@ -1,6 +1,6 @@
 """What the tap loop does early, or leaves out, to shorten a tap: polling, first pages, the read-back and the result."""
 
-from dataclasses import replace
+from copy import replace
 from unittest.mock import patch
 
 import pytest

@@ -5,7 +5,7 @@ No acknowledged tap is lost or charged twice, the log stays intact, and each ope
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from copy import replace
 from itertools import product
 from pathlib import Path
 from typing import Final

@@ -8,7 +8,8 @@ A fuzzer cannot guess hashes or signatures, so the targets in `tests.fuzz.signed
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from datetime import date
 from typing import Final
 

@@ -5,7 +5,7 @@ The result, `events/COMMIT-checkpoint.tar.gz`, is committed. Never regenerate it
 
 import json
 import sys
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch

@@ -1,6 +1,6 @@
 """Statements that together have every sentence, row and column. No real event has them all."""
 
-from dataclasses import replace
+from copy import replace
 
 from mesh.office.traders.documents import render_html
 from mesh.office.traders.figures import AppliedAdjustment, Figures, Item, Line, LostCredits

@@ -1,7 +1,7 @@
 """With bank payouts and adjustments, the ledger, its closing summary, devices and the independent audit agree."""
 
 from collections import Counter
-from dataclasses import replace
+from copy import replace
 from decimal import Decimal
 
 import pytest

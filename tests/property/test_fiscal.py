@@ -6,7 +6,8 @@ after any request. The fake server implements only idempotency keys, and its rec
 
 import json
 import random
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import pytest

@@ -1,7 +1,7 @@
 """Seeded fault simulation: the production agent and outbox deliver every sale to the mock API once, in order."""
 
 import random
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

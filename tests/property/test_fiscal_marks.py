@@ -1,6 +1,6 @@
 """Selection of a register's latest fiscal acknowledgement, compared with a brute-force oracle."""
 
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from hypothesis import given

@@ -2,7 +2,7 @@
 
 import json
 import random
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from typing import Any, Final
 from uuid import UUID

@@ -3,7 +3,7 @@
 import itertools
 import tempfile
 from contextlib import AsyncExitStack
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from random import Random
 from unittest.mock import patch

@@ -1,6 +1,6 @@
 """The night report's amounts equal the ledger's on histories full of faults, and its lower bounds are true."""
 
-from dataclasses import replace
+from copy import replace
 from functools import cache
 from random import Random
 

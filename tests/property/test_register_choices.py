@@ -6,7 +6,7 @@ Real registers run on simulated machines (`evening/venue.py`). The truth is what
 import random
 from collections import Counter
 from contextlib import ExitStack, suppress
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from typing import NamedTuple
 from unittest.mock import patch

@@ -1,7 +1,7 @@
 """Scripted episodes in the venue simulator: one guest, and nothing happens unless the test says so."""
 
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 
 from mesh.testing.invariants.checks import check_invariants
 from mesh.testing.run import OPENING_DELAY_S

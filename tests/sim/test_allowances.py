@@ -1,6 +1,6 @@
 """What is own money and what is crew allowance, at tills, at bars and in the office."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -10,7 +10,7 @@ import shutil
 import sys
 import traceback
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 import pytest

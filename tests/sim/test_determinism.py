@@ -1,7 +1,7 @@
 """A scenario and a seed determine a run, regardless of process, hash seed, tracing and earlier runs."""
 
 import json
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -4,7 +4,7 @@ It takes about an hour and several gigabytes, so it runs in `make soak`. `make t
 zones, with a tenth of their readers.
 """
 
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 import pytest

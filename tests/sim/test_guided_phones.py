@@ -1,6 +1,6 @@
 """Couriers who do only what the page says settle every sale, and leave no zone waiting."""
 
-from dataclasses import replace
+from copy import replace
 from itertools import pairwise
 from random import Random
 

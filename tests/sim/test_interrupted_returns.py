@@ -1,6 +1,6 @@
 """A torn refund is divided between its seller and the organiser as its receipt would have been."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """The venue keeps settling after every operator action, and the liveness check notices when it does not."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

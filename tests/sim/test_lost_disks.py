@@ -1,7 +1,8 @@
 """Recovery reports for readers lost in courier-only zones, compared with the contents of the lost disks."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from typing import Final
 
 import pytest

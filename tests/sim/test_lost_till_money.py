@@ -1,6 +1,6 @@
 """What is paid when a till dies with a replacement or a payout, and when a register is stolen."""
 
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 import pytest

@@ -1,7 +1,7 @@
 """An evening without the ledger: seeds of the scenario, and faults that its oracle must notice."""
 
 from collections import Counter
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

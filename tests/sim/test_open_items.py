@@ -1,6 +1,6 @@
 """The night's warnings, the closing's preview and Summary show one list."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

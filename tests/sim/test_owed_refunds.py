@@ -1,7 +1,7 @@
 """A refund whose guest has left has the books of a completed one, and the closing pays its rest once."""
 
 import ssl
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 import pytest

@@ -1,6 +1,6 @@
 """The check of nights. `python -m tests.simulators.people SEED --nights --shrink` explains a failure."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Phones deliver every entry between disconnected zones, within the time that `tapmesh plan` predicts."""
 
-from dataclasses import replace
+from copy import replace
 from operator import le
 from typing import Final
 

@@ -1,7 +1,7 @@
 """A shrunk scenario still fails and is locally minimal."""
 
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from hypothesis import given

@@ -1,7 +1,7 @@
 """Scripted episodes in which a bar has the ledger's standing updates, but not the other bars' sales."""
 
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Writes at lost devices that may have moved no money count once, or at the venue's expense (spec/adjustments.md)."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -13,8 +13,7 @@ The same names give the same keys, entries and ids in every run::
 
 import hashlib
 from collections.abc import Sequence
-from copy import copy
-from dataclasses import replace
+from copy import copy, replace
 from typing import Final
 
 from mesh.core.chain import KnownHead, encode_batch, encode_genesis

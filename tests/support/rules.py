@@ -3,7 +3,7 @@
 Views and ledgers that have no venue configuration use version 1, which no new event does: give them a `config_log`.
 """
 
-from dataclasses import replace
+from copy import replace
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.rules import RULES_LATEST

@@ -1,6 +1,6 @@
 """Many runs of a library member, without the cost of opening it for each."""
 
-from dataclasses import replace
+from copy import replace
 
 from mesh.core.chain import KnownHead, encode_genesis, parse_genesis, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id, sign_entry

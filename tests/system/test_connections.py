@@ -4,7 +4,7 @@ import gc
 import shutil
 import threading
 from contextlib import asynccontextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -8,7 +8,7 @@ import http.client
 import json
 import secrets
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 import pytest

@@ -2,7 +2,7 @@
 
 import os
 import signal
-from dataclasses import replace
+from copy import replace
 from urllib.parse import urlsplit
 
 import pytest

@@ -3,7 +3,7 @@
 import socket
 import threading
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 from ipaddress import IPv4Address, IPv6Address
 
 import pytest

@@ -8,7 +8,7 @@ import stat
 import subprocess
 import sys
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Final
 

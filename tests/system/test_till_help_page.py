@@ -1,7 +1,7 @@
 """The till's page offers buttons to resolve a cloned wristband, and to return to selling."""
 
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

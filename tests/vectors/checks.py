@@ -1,6 +1,6 @@
 """Test vectors for online check requests and responses (check.json)."""
 
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from mesh.core.codec import Value, encode

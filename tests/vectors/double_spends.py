@@ -1,6 +1,6 @@
 """Test vectors for the rules about taps in a double-spend proof (case.json): operations and record versions."""
 
-from dataclasses import replace
+from copy import replace
 
 from mesh.core.codec import encode
 from mesh.core.entry import entry_id

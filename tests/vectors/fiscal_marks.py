@@ -1,6 +1,6 @@
 """Test vectors for fiscal acknowledgements (fiscal_mark.json)."""
 
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from mesh.core.codec import Value, encode

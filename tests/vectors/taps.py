@@ -1,7 +1,7 @@
 """Test vectors for tap bodies (tap.json): each operation, and invalid taps."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from mesh.core.codec import Value, encode
 from mesh.core.kinds import Operation

@@ -1,7 +1,6 @@
 """`tapmesh exposure`: an upper bound on the loss from cloned wristbands or a stolen device."""
 
 import json
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +21,7 @@ from mesh.office.planning.plot import require_plot_file
 from mesh.office.tickets.exposure import TicketExposure, read_ticket_exposure
 from mesh.office.venue import read_config
 from mesh.payments.views.membership.chip_keys import KeySettings
+from mesh.values import replace
 
 
 @click.command()

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +19,7 @@ from mesh.office.planning.plot import require_plot_file, save_plot
 from mesh.office.planning.report import show
 from mesh.progress import show_step
 from mesh.shell.system.files import read_file
+from mesh.values import replace
 
 
 @click.command()

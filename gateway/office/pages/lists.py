@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -47,6 +47,7 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.values import replace
 
 _CHANGES_NAMED_MAX: Final = 5
 _PRODUCT_REMOVED: Final = "To stop selling a product only for now, use its Sold out switch. Then no button moves."

@@ -2,7 +2,6 @@
 
 from collections.abc import Container
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 
 from gateway.office.text.cases_json import Fields, history_document, search_document
@@ -21,6 +20,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.reports.top_up_search import TopUpIndex, TopUpMatches, TopUpQuery, find_top_ups
 from mesh.payments.views.wristbands.cases import CaseSource, select_wristband
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.values import replace
 
 
 def read_history(directory: Path, number: str) -> Fields:

@@ -25,7 +25,7 @@ import json
 import secrets
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
 from types import MappingProxyType
@@ -62,6 +62,7 @@ from mesh.payments.formats.fiscal_mark import sign_mark
 from mesh.payments.formats.online_check import CheckResponse, sign_check_response
 from mesh.payments.formats.succession import sign_succession
 from mesh.ports import EntrySigner, StatementSigner
+from mesh.values import replace
 from mesh.web.http import CBOR, JSON, Request, Response
 
 _PREPARE_S: Final = 2.0

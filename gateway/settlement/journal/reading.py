@@ -1,7 +1,6 @@
 """Read the journal's inputs from stored logs and the office's claims."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 
 from gateway.settlement.checkpoint import ServiceHoldings
@@ -18,6 +17,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import WHOLE_EVENT, with_nights
 from mesh.payments.views.wristbands.payout_totals import PayoutTotals
 from mesh.shell.system.clock import unix_ms
+from mesh.values import replace
 
 
 def read_journal(holdings: Holdings, claims: Sequence[StoredClaim] | None = None) -> EventJournal:

@@ -1,7 +1,6 @@
 """The journal as CSV rows, and its balances and verdict for the terminal and the office's page. No I/O."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from typing import Final
 
 from gateway.settlement.journal.accounts import (
@@ -26,6 +25,7 @@ from mesh.payments.remedies import AcceptReturns, EnterTotals, ListClaims, Recor
 from mesh.payments.views.night.scope import CORRECTIONS
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.shell.system.output import Json
+from mesh.values import replace
 
 FINISHED: Final = "Finished"
 _COLUMNS: Final = ("date", "night", "seller", "description", "debit", "credit", "amount", "currency", "VAT rate")

@@ -5,7 +5,6 @@ With them, each trader's account equals the amount due of its statement (spec/jo
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from dataclasses import replace
 from functools import cached_property, partial
 from typing import Final
 
@@ -22,6 +21,7 @@ from mesh.payments.entries.trader import ORGANISER, Commission
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.sales.postings import Posting
+from mesh.values import replace
 
 type _BarNights = dict[tuple[int, str], Figures]
 """A register's figures, by night and bar."""

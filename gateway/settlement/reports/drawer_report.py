@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 from typing import Final
 
 from gateway.settlement.accounting.drawers import register_drawers
@@ -13,6 +12,7 @@ from mesh.payments.formatting.table import format_section, format_table, join_se
 from mesh.payments.views.night.report import Drawer
 from mesh.payments.views.reports.drawers import Drawers, ShiftKey
 from mesh.payments.views.reports.labels import register_labels
+from mesh.values import replace
 
 _OPTIONAL_COLUMNS: Final = ("Rounding", "Cash in", "Cash out", "Not rung up")
 

@@ -12,7 +12,7 @@ import zlib
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import lru_cache, partial
 from itertools import chain, groupby
 from pathlib import Path
@@ -46,6 +46,7 @@ from mesh.payments.views.sales.sale_reader import read_sale
 from mesh.payments.views.sales.takings import SUMMED_FIELDS, Takings, sum_takings
 from mesh.payments.views.sales.totals import SalesTotal, group_by_hour
 from mesh.shell.system.workers import Task, run_on_all_cores
+from mesh.values import replace
 
 _FORMAT: Final = 10
 """Raise this whenever the sales model or the layout of the files changes."""

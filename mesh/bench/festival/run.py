@@ -3,7 +3,6 @@
 import shutil
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -32,6 +31,7 @@ from mesh.bench.tap_process import TapWorkload
 from mesh.bench.workload import WorkloadSize
 from mesh.errors import LocalError
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
+from mesh.values import replace
 
 Report = Callable[[str], None]
 

@@ -1,7 +1,6 @@
 """The entries that bars and tills write: top-ups, sales, voids, aborted taps, other sales and latency reports."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Final, NamedTuple
 
 from mesh.bench.authors import Author, Draft
@@ -25,6 +24,7 @@ from mesh.payments.formats.wristband_id import card_id
 from mesh.payments.views.register.vat import net_amounts
 from mesh.payments.views.register.voucher_number import make_voucher_number
 from mesh.payments.views.wristbands.evidence import make_proof
+from mesh.values import replace
 from reader.chips.image import blank_image
 from reader.payments.refunds import negate_line
 

@@ -1,6 +1,5 @@
 """A rehearsal is the playable festival with a real event's menu. No key, PIN or money of that event enters it."""
 
-from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -10,6 +9,7 @@ from mesh.errors import LocalError
 from mesh.office.state import load_office
 from mesh.payments.entries.catalogue import Catalogue, Product
 from mesh.payments.views.lists.bar_names import BarNames
+from mesh.values import replace
 
 REHEARSAL: Final = "Rehearsal"
 _SAMPLES: Final = (

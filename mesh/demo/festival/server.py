@@ -5,7 +5,6 @@ As in the office, requests must come from the page's own origin, and everything 
 
 import json
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
 from typing import Final, NoReturn
@@ -21,6 +20,7 @@ from mesh.demo.relay import listen
 from mesh.demo.stage import Stage
 from mesh.errors import TapmeshError
 from mesh.limits import DASHBOARD_CONNECTIONS_MAX
+from mesh.values import replace
 from mesh.web.access import is_same_token, new_token
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response

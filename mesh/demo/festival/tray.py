@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 from typing import Final, NamedTuple
@@ -11,6 +11,7 @@ from mesh.demo.festival.counters import Counter, Wristband
 from mesh.demo.festival.site import VISITOR_TICKET
 from mesh.demo.processes import run
 from mesh.errors import LocalError
+from mesh.values import replace
 
 COLOURS: Final = ("Blue", "Pink", "Violet", "Teal", "White", "Grey")
 WRISTBANDS_MAX: Final = 18

@@ -8,7 +8,7 @@ counts as an edit to the original. So undoing edits one after another has the sa
 from bisect import bisect, insort
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Any, Final
 
@@ -18,6 +18,7 @@ from mesh.node.documents.graph import AppliedChange, ChangeGraph
 from mesh.node.documents.undo_passages import decode_steps
 from mesh.node.documents.undo_plan import UndoPlan, decode_originals
 from mesh.node.documents.undo_scope import Scope
+from mesh.values import replace
 
 _ID: Final = attrgetter("id")
 

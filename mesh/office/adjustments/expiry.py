@@ -1,7 +1,6 @@
 """Move the balances that nobody has claimed to the venue, or restore them."""
 
 from collections.abc import Container, Iterable
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -29,6 +28,7 @@ from mesh.payments.views.wristbands.untrusted_reissues import find_left_behind
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.progress import track
 from mesh.shell.system.clock import unix_ms
+from mesh.values import replace
 
 _SUBJECT: Final = bytes(HASH_PREFIX_BYTES)
 """A wristband has one expiry, whichever office signs it."""

@@ -1,7 +1,6 @@
 """Draft the adjustments whose amounts a manager states: payments by hand, corrections, and their cancellation."""
 
 import hashlib
-from dataclasses import replace
 from enum import StrEnum
 from typing import Final, NamedTuple
 
@@ -32,6 +31,7 @@ from mesh.payments.views.wristbands.allowance import is_allowance, void_label
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, paid_out_minor
 from mesh.payments.views.wristbands.replacements import with_predecessors
+from mesh.values import replace
 
 REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
 _NO_BAR: Final = "no bar"

@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -34,6 +33,7 @@ from mesh.payments.views.wristbands.number import find_wristband, wristband_numb
 from mesh.payments.views.wristbands.replacements import previous_wristbands
 from mesh.payments.views.wristbands.untrusted_reissues import untrusted_partners
 from mesh.progress import show_step
+from mesh.values import replace
 
 _NAMED_MAX: Final = 20
 _MAY_BE_REPLACEMENTS: Final = (

@@ -1,7 +1,7 @@
 """The procedure that all adjustments share: draft from a snapshot, review, sign."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -20,6 +20,7 @@ from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.wristbands.adjustments import superseding
 from mesh.payments.views.wristbands.resolution import require_decision_rules
 from mesh.progress import show_step, track
+from mesh.values import replace
 
 
 class CannotAdjust(Refusal):

@@ -6,7 +6,6 @@ amount tells them apart, so the manager must say which it is whenever the wristb
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -23,6 +22,7 @@ from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.untrusted_reissues import untrusted_partners
+from mesh.values import replace
 
 NO_TAP: Final = "none"
 

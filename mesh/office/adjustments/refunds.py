@@ -4,7 +4,6 @@ import hashlib
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
 
 from mesh.core.codec import encode
 from mesh.core.entry import decode_entry
@@ -33,6 +32,7 @@ from mesh.payments.views.wristbands.movements import Activity, Movement, account
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.refunds import deposits_and_tips_minor, refundable_minor
 from mesh.payments.views.wristbands.resolution import require_decision_rules
+from mesh.values import replace
 
 
 def refundable_amounts(holdings: Holdings, card: bytes) -> dict[str, int]:

@@ -7,7 +7,6 @@ manager accepts takes 151.00 of an account of 400.00. Rejecting it restores that
 
 import hashlib
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Final
 
 from mesh.messages import Message, _
@@ -21,6 +20,7 @@ from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.untrusted_reissues import LeftBehind, accepted_reissues, find_left_behind
+from mesh.values import replace
 
 _LABELS: Final = {"move": _("Move it"), "cap": _("Move it up to the cap"), OPEN: _("Leave open")}
 

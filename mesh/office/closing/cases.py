@@ -15,7 +15,6 @@ costs the venue 80.00. Under a cap of 60.00, it charges 40.00.
 import hashlib
 from collections import Counter
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Kind, Operation
@@ -44,6 +43,7 @@ from mesh.payments.views.wristbands.replacements import guests_cap_minor, paid_a
 from mesh.payments.views.wristbands.resolution import CannotResolve
 from mesh.payments.views.wristbands.use_after_block import UseAfterBlock, unreimbursed_minor
 from mesh.progress import track
+from mesh.values import replace
 
 _DISPUTED: Final = _("Wristbands with disputed purchases")
 _REGISTERS_SHOWN: Final = 3

@@ -6,7 +6,6 @@
 
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Final
 
 from mesh.messages import _
@@ -22,6 +21,7 @@ from mesh.payments.views.payable import Hold
 from mesh.payments.views.stand_ins import as_stand_in, find_arrivals, is_stand_in
 from mesh.payments.views.tickets.duplicates import all_duplicates, duplicates_on
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
+from mesh.values import replace
 
 _IN_DOUBT: Final = _("Adjustments that later entries put in doubt")
 

@@ -27,7 +27,6 @@ cashier who answers "kept" for a friend's unpaid 400.00 gets the friend credited
 
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
@@ -52,6 +51,7 @@ from mesh.payments.views.unfinished_top_ups import (
     unfinished_top_ups,
 )
 from mesh.payments.views.wristbands.gap_split import CountAs
+from mesh.values import replace
 
 _INTERRUPTED: Final = _("Interrupted top-ups and refunds")
 

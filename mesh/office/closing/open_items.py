@@ -13,7 +13,7 @@ preview and Summary both name 70.00.
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from functools import cached_property
 from typing import Final
@@ -46,6 +46,7 @@ from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.untrusted_reissues import LeftBehind, find_left_behind
+from mesh.values import replace
 
 
 class Risk(StrEnum):

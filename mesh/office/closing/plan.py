@@ -16,7 +16,7 @@ which may have been real. A row that is left open has no cost yet, so its loss c
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -65,6 +65,7 @@ from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.questions import Choice
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.progress import show_step
+from mesh.values import replace
 
 type _Drafter = Callable[[Holdings, Answers, Scope], Iterator[Outcome]]
 

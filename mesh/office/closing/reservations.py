@@ -9,7 +9,6 @@ Only the treasurer's count can tell, so the row is left open until that is enter
 
 import hashlib
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Kind
@@ -34,6 +33,7 @@ from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.values import replace
 
 _TOPIC: Final = _("Reserved amounts")
 _OTHER_SHORTAGE: Final = _("The count lacks another amount, so a manager must choose.")

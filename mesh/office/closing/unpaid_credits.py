@@ -5,7 +5,6 @@ another till has kept. The guest is credited, because an equal amount proves not
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from mesh.messages import _
 from mesh.office.closing.outcome import Answers, Outcome, Scope, as_entries
@@ -15,6 +14,7 @@ from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerA
 from mesh.payments.views.adjusting.search import find_decided
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
+from mesh.values import replace
 
 
 def unpaid_credit_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:

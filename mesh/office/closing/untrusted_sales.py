@@ -10,7 +10,6 @@ sales were real. If a manager later accepts 100.00 of them, the next closing low
 
 import hashlib
 from collections.abc import Container, Iterator
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -29,6 +28,7 @@ from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night
 from mesh.payments.views.wristbands.adjustments import adjustment_id
+from mesh.values import replace
 
 _NOTE: Final = "Withheld: sales of a revoked or copied device"
 _OPTIONS: Final = {"withhold": "Withhold", "pay": "Pay the trader"}

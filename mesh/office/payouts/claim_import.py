@@ -8,7 +8,6 @@ same bank details.
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import replace
 from typing import Final
 
 from mesh.errors import LocalError
@@ -24,6 +23,7 @@ from mesh.office.spreadsheets.sheet import Sheet, find_table, format_problems
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 from mesh.payments.views.wristbands.number import DIGITS
 from mesh.progress import track
+from mesh.values import replace
 
 _COLUMNS: Final = ("wristband", HOLDER, "iban")
 _OPTIONAL_COLUMNS: Final = ("account number", "bic", "address", "donation", "attempt", "email")

@@ -5,7 +5,7 @@ import secrets
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from mesh.office.manager import manager_holdings
@@ -42,6 +42,7 @@ from mesh.payments.views.wristbands.replacements import current_replacements
 from mesh.progress import track
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.system.clock import unix_ms
+from mesh.values import replace
 
 _Review = Callable[[Claim], None]
 

@@ -5,7 +5,7 @@ import secrets
 import shutil
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -39,6 +39,7 @@ from mesh.shell.identity.restore_detection import may_be_copy
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.system.file_identity import identify_file
 from mesh.shell.system.files import create_file, replace_advisory_file, write_new_file
+from mesh.values import replace
 
 
 class LedgerOrigin(NamedTuple):

@@ -5,11 +5,11 @@ A release records the hash of its files, so exporting it again needs the spellin
 
 import re
 import unicodedata
-from dataclasses import replace
 from typing import Final
 
 from mesh.office.payouts.bank_files import REFERENCE_CHARS_MAX, Transfer
 from mesh.office.payouts.sepa_text import SPELLINGS, to_sepa_text
+from mesh.values import replace
 
 _LETTERS: Final = "αβγδεζηθικλμνξοπρσςτυφχψω" + "абвгдежзийклмнопрстуфхцчшщъьюяыэёєіїґђјљњћџѓќѕ"
 _IN_LATIN: Final = """

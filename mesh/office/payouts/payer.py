@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from stdnum import bic as stdnum_bic
@@ -12,6 +12,7 @@ from mesh.limits import PAYEE_NAME_CHARS_MAX
 from mesh.office.payouts.payee import EEA_COUNTRIES, SEPA_COUNTRIES, BadPayee, Payee, is_valid_bic, parse_iban
 from mesh.office.payouts.sepa_text import has_sepa_spelling, to_sepa_text
 from mesh.payments.remedies import Refusal, SetPayer, option
+from mesh.values import replace
 
 
 class PayerField(NamedTuple):

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 import trio
@@ -20,6 +20,7 @@ from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 from mesh.payments.formats.access_code import printed_code_digest
 from mesh.payments.formats.wristband_id import KEYED_SERIAL, card_id
 from mesh.payments.views.wristbands.number import NoSuchWristband, find_wristband, wristband_number
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

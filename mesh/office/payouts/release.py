@@ -4,7 +4,7 @@ import hashlib
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import date
 from typing import Final
 
@@ -37,6 +37,7 @@ from mesh.payments.views.plain_balances import PlainBalances
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 from mesh.progress import show_step, track
+from mesh.values import replace
 
 _TERMS_VERSION: Final = 2
 _DAYS_AHEAD_USUAL: Final = 15

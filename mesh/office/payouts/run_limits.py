@@ -1,6 +1,6 @@
 """Splits a plan into runs that a bank accepts. Banks limit the transfers in a file, and the sum per day."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from mesh.errors import LocalError
 from mesh.limits import TOTAL_MINOR_MAX
@@ -9,6 +9,7 @@ from mesh.office.payouts.planning import Payment, Plan
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.numbers import parse_typed_amount
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ Every variant is simulated with the same seeds (common random numbers), so few s
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import count
 from math import ceil
 from statistics import fmean
@@ -24,6 +24,7 @@ from mesh.office.planning.plan import (
     VenuePlan,
     format_length,
 )
+from mesh.values import replace
 
 SAMPLES_TO_COMPARE: Final = 4_000
 SAMPLE_BUDGET: Final = 52_000

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from mesh.office.planning.plan import (
@@ -19,6 +19,7 @@ from mesh.office.planning.plan import (
 from mesh.payments.formats.currency import BadAmount, Currency, currency_of
 from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.values import replace
 
 STAY_S: Final = 60.0
 NOTHING: Final = "none"

@@ -17,10 +17,11 @@ Nothing enforces a balance or a thief's pace, so those limit the loss only in wh
 estimates detection times for a partly connected venue.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import Enum
 
 from mesh.payments.formats.offline_limits import DEFAULT_LIMITS, ConfiguredLimits, OfflineLimits
+from mesh.values import replace
 
 
 class ExposureFactor(Enum):

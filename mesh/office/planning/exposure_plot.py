@@ -3,7 +3,6 @@
 A flat section means that another limit bounds the loss, so a lower ceiling there would only hinder honest guests.
 """
 
-from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -11,6 +10,7 @@ from mesh.office.planning.exposure import CloneExposure
 from mesh.office.planning.plot import COLUMNS_MAX, write_svg
 from mesh.payments.formats.currency import Currency
 from mesh.shell.system.plot import Axis, Line, draw_plot
+from mesh.values import replace
 
 _STEPS: Final = 240
 _STYLES: Final = (("z", "cyan"), ("r", "magenta"))

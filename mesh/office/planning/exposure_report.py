@@ -1,7 +1,6 @@
 """Text and JSON reports for `tapmesh exposure`."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -16,6 +15,7 @@ from mesh.office.planning.report import new_table, print_plot_and_text
 from mesh.office.planning.stolen import CashSource, StolenDeviceExposure
 from mesh.payments.formats.currency import Currency
 from mesh.payments.remedies import advise, option
+from mesh.values import replace
 
 FORMAT: Final = "tapmesh-exposure/1"
 BOUND: Final = advise(

@@ -7,7 +7,7 @@ accept or refuse it as they would in a CSV file.
 import operator
 import re
 import unicodedata
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from decimal import ROUND_HALF_UP, Decimal
 from functools import lru_cache
 from locale import windows_locale
@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 
 from mesh.office.spreadsheets.grid import CellProblem
 from mesh.payments.formats.currency import CURRENCY_SYMBOLS, is_currency_code
+from mesh.values import replace
 
 _TOKEN: Final = re.compile(r'"[^"]*"|[\\_*].|\[[^\]\[]*\]|(?i:general|e[+-])|(?!DDD|MMM|YYY)[A-Z]{3}|.')
 """A quoted text, an escape, a bracket, a keyword, a currency code without quotation marks, or a single character."""

@@ -11,7 +11,7 @@
 
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.device_name import plain_name
@@ -26,6 +26,7 @@ from mesh.office.spreadsheets.sheet import Sheet, find_table, format_problems
 from mesh.office.spreadsheets.split_cells import find_split_cells
 from mesh.office.spreadsheets.values import is_blank, is_unusual_amount, parse_amount, parse_flag, parse_time_range
 from mesh.payments.formats.currency import CURRENCY_SYMBOLS, BadAmount, Currency, is_currency_code
+from mesh.values import replace
 
 COLUMNS: Final = ("product", "price", "vat", "category", "vat away", "deposit", "staff", "bars")
 NAME_COLUMNS: Final = ("product", "category", "deposit", "bars")

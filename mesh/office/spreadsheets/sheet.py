@@ -3,7 +3,7 @@
 import difflib
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from itertools import chain, pairwise
 from typing import Final
 
@@ -15,6 +15,7 @@ from mesh.office.spreadsheets.csv_file import SEPARATORS, read_csv, sample_grids
 from mesh.office.spreadsheets.encoding import recode_list
 from mesh.office.spreadsheets.grid import BadSheet, Grid, Note, Row, cell_at, column_letters, ignore_note, quoted
 from mesh.office.spreadsheets.workbook import is_workbook, read_workbook
+from mesh.values import replace
 
 __all__ = ["BadSheet", "Note", "Sheet", "find_table", "format_problems", "ignore_note", "read_sheet"]
 

@@ -6,7 +6,6 @@ another ticket, where it was imported again.
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import replace
 
 from mesh.office.tickets.listed_credit import ListedCredit
 from mesh.office.tickets.orders import Reduction, ShopOrders
@@ -14,6 +13,7 @@ from mesh.office.tickets.shop_list import Place
 from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.payments.views.tickets.duplicates import find_duplicates
 from mesh.payments.views.tickets.view import TicketsView
+from mesh.values import replace
 
 
 def record_evidence(

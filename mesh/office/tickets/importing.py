@@ -10,7 +10,7 @@
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import batched
 from pathlib import Path
@@ -38,6 +38,7 @@ from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.progress import track
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.values import replace
 
 WITHDRAW_ABSENT: Final = option("add --withdraw-absent", "tick 'Withdraw credit that this list lacks'")
 

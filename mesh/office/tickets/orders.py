@@ -3,7 +3,7 @@
 import json
 import struct
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from itertools import starmap
 from pathlib import Path
 from sys import intern
@@ -13,6 +13,7 @@ from mesh.errors import LocalError
 from mesh.office.tickets.shop_list import Place, ShopChoices
 from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.shell.system.files import make_new_directory, replace_file
+from mesh.values import replace
 
 TICKETS_DIRECTORY: Final = "tickets"
 _FILE: Final = "orders.json"

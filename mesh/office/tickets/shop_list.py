@@ -6,7 +6,7 @@ Codes are hashed as they are read, and no message quotes one. Of the other colum
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cache
 from typing import Final, NamedTuple
 
@@ -26,6 +26,7 @@ from mesh.payments.formats.ticket_code import (
     ticket_id,
 )
 from mesh.payments.remedies import Caution, advise, option
+from mesh.values import replace
 
 _ESCAPED: Final = re.compile(r"'(?=[-+=@%|])")
 """The apostrophe with which exports keep a spreadsheet from evaluating a code."""

@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
@@ -22,6 +22,7 @@ from mesh.payments.views.night.nights import current_night
 from mesh.payments.views.night.sign_off import lost_serials
 from mesh.payments.views.wristbands.caps import CapViolation
 from mesh.progress import track
+from mesh.values import replace
 
 
 class UnassignedNamesake(NamedTuple):

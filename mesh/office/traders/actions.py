@@ -1,7 +1,6 @@
 """The changes to the traders' book that the commands and the office's pages share. Each raises `LocalError`."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
 from datetime import date
 from pathlib import Path
 from typing import Any, Final
@@ -29,6 +28,7 @@ from mesh.payments.views.config.seller import trader_lines
 from mesh.payments.views.night.scope import NightChoice
 from mesh.progress import track
 from mesh.shell.system.clock import unix_ms
+from mesh.values import replace
 
 _PAYMENT_MINOR_MAX: Final = 10**12
 

@@ -5,7 +5,6 @@ The unit is a bar night: one register at one bar in one night (spec/statement.md
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -43,6 +42,7 @@ from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.sales.log_order import money_logs_by_id
 from mesh.payments.views.workplaces import adjusted_bar, bars_in_night
 from mesh.payments.views.wristbands.adjustments import adjustment_id
+from mesh.values import replace
 
 
 class _Part(NamedTuple):

@@ -4,7 +4,7 @@ import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import lru_cache
 from itertools import count
 from typing import Final
@@ -31,6 +31,7 @@ from mesh.payments.remedies import AssignBars, advise
 from mesh.payments.views.config.bars import NO_BARS, Bars, bar_serial
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
+from mesh.values import replace
 
 type Record = Assignment | Payment | IssuedStatement
 _DEFINITIONS: Final = {int(one.kind): one for one in (TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT)}

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Sequence
-from dataclasses import replace
 from datetime import date
 from typing import NamedTuple
 
@@ -17,6 +16,7 @@ from mesh.payments.views.config.bars import Bars, bar_serial
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.workplaces import bars_with_sales
+from mesh.values import replace
 
 ALL_NIGHTS = range(1, NIGHTS_MAX + 1)
 

@@ -8,7 +8,7 @@ from binascii import hexlify
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -45,6 +45,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.shell.identity.keys import Identity
 from mesh.shell.system.files import read_file
 from mesh.translations import LANGUAGES, shipped_catalogue
+from mesh.values import replace
 
 EVIDENCE: Final = ZipType("statement", Domain.TRADER_STATEMENT, "tapmesh traders statement")
 DOCUMENT_BYTES_MAX: Final = 64 * 2**20

@@ -2,7 +2,7 @@
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Fields, Genesis
@@ -12,6 +12,7 @@ from mesh.payments.entries.fields import BODY, SEQ
 from mesh.payments.entries.night import CloseBody
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.views.night.shifts import journal_entries
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ The organiser and the trader's verification both compute every amount here.
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
@@ -18,6 +18,7 @@ from mesh.payments.views.sales.journal import Journal, post_shifts
 from mesh.payments.views.sales.postings import SalesAccount
 from mesh.payments.views.sales.takings import Takings
 from mesh.payments.views.sales.totals import SalesTotal, Tally, tally
+from mesh.values import replace
 
 
 class Item(StrEnum):

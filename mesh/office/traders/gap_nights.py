@@ -1,7 +1,6 @@
 """Choose the night and bar of missing taps. Wristband records have neither, but they decide which trader is paid."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.office.traders.book import TraderBook
@@ -9,6 +8,7 @@ from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.workplaces import bars_in_night, with_bar
+from mesh.values import replace
 
 
 def assign_nights(

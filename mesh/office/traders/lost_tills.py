@@ -6,7 +6,6 @@ Only the till's money can tell. The treasurer counts it, and :func:`divide_count
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
 from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -27,6 +26,7 @@ from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
 from mesh.payments.views.workplaces import adjusted_bar, bars_in_night
+from mesh.values import replace
 
 LOST_PAYOUT_NOTE: Final = "Paid out at a lost till"
 """Marks the closing's correction for a cash payout, which takes back no credit."""

@@ -2,7 +2,7 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.errors import PeerError
@@ -10,6 +10,7 @@ from mesh.office.traders.figures import AppliedAdjustment, Figures, LostCredits,
 from mesh.payments.entries.trader import Amounts, Commission
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.format_history import StatementFormat
+from mesh.values import replace
 
 WHOLE_EVENT: Final = 0
 """The night of a statement for the whole event."""

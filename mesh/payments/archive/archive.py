@@ -4,7 +4,7 @@ import json
 import tempfile
 from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 from zipfile import ZipFile
@@ -30,6 +30,7 @@ from mesh.progress import show_step, track
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
 from mesh.shell.system.files import require_absent
+from mesh.values import replace
 
 SIGNING_ROLES: Final = frozenset({Role.GATEWAY, Role.MANAGER, Role.SETTLEMENT})
 MANIFEST: Final = "manifest.json"

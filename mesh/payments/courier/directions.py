@@ -10,7 +10,7 @@ A gateway that may be off does not keep a courier from the zones: without a ledg
 import hashlib
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -35,6 +35,7 @@ from mesh.payments.views.night.undelivered import (
     find_undelivered_lists,
     locate_devices,
 )
+from mesh.values import replace
 
 ROUND_MS: Final = 5 * 60_000
 """A place without a courier interval is worth a visit after this time. Others are after half of their interval."""

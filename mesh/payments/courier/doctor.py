@@ -4,7 +4,6 @@ import json
 import ssl
 from collections.abc import Mapping
 from contextlib import closing, suppress
-from dataclasses import replace
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Final, NamedTuple
@@ -17,6 +16,7 @@ from mesh.payments.doctor.checks import Diagnosis, ExaminedDevice, Severity
 from mesh.payments.service.program import ACCESS_POINT
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.causes import describe_dial_error
+from mesh.values import replace
 
 _NAME: Final = "phone uplink"
 _ORIGIN: Final = f"http://{ACCESS_POINT[0]}"

@@ -6,7 +6,7 @@ check a delivery itself.
 
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
@@ -15,6 +15,7 @@ from mesh.payments.courier.directions import Direction, Survey
 from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
 from mesh.payments.views.night.stops import Stop
 from mesh.shell.system.output import Json
+from mesh.values import replace
 
 ERRANDS_MAX: Final = 256
 """Further updates are listed once these have been delivered."""

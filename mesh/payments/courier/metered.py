@@ -11,7 +11,7 @@ walk. A phone that forges them only withholds entries, which it can do anyway.
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.chain import Genesis
@@ -23,6 +23,7 @@ from mesh.courier.summaries import Destination
 from mesh.limits import BRANCHES_PER_LOG_MAX
 from mesh.replication.frontier import Segment
 from mesh.replication.priority import Priority, initial_priority
+from mesh.values import replace
 
 UNSETTLED_LOGS_MAX: Final = 256
 """Further logs are listed once these are settled."""

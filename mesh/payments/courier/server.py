@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from http import HTTPStatus
 from typing import Final
 
@@ -38,6 +37,7 @@ from mesh.payments.views.night.undelivered import find_carriers, find_gateways
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Json
+from mesh.values import replace
 from mesh.web.http import Request, Response, parse_json
 from mesh.web.pages import PAGE_HEADERS
 

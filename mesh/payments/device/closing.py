@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from msgspec import Struct
+
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import KnownHead
 from mesh.core.entry import ID_BYTES
@@ -39,8 +41,7 @@ class ReaderNight:
         return self.closed_ms is not None
 
 
-@dataclass(frozen=True, slots=True)
-class Step:
+class Step(Struct, frozen=True):
     """What a reader signs next: the close of one night, the mark of entering another, or both."""
 
     close: int | None = None

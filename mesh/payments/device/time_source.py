@@ -10,12 +10,13 @@ rank of its original, so it can be passed on, and cannot come back as an improve
 The office and a machine with network time also raise the revision, to overrule copies of their own earlier time.
 """
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final
 
 from mesh.payments.device.clock_check import LIFETIME_MS
 from mesh.payments.device.neighbours import RELEASE_MS
+from mesh.values import replace
 
 STEP_MS_MIN: Final = 5000
 """Times that differ by less agree."""

@@ -5,7 +5,7 @@ the device is running. Other packages add checks through the entry point group `
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum
 from functools import cached_property, partial
 from pathlib import Path
@@ -24,6 +24,7 @@ from mesh.payments.views.membership.devices import DevicesView
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.system.lock import read_lock_owner
 from mesh.shell.system.output import Json
+from mesh.values import replace
 
 _STATUS_S_MAX: Final = 3.0
 

@@ -8,9 +8,10 @@ It is committed directly before a SUPPLEMENT and its TAP. The tap alone changes 
 relay this entry without reading it, compute the same accounts.
 """
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
@@ -33,8 +34,7 @@ class CreditReason(IntEnum):
     """An allowance (spec/allowances.md)."""
 
 
-@dataclass(frozen=True, slots=True)
-class Adjustment:
+class Adjustment(Struct, frozen=True):
     top_up: bytes = b""
     """The tap id of the top-up that is corrected; empty for a credit."""
     corrected_minor: int = 0

@@ -9,8 +9,9 @@ This module parses the framing (https://automerge.org/automerge-binary-format-sp
 """
 
 import hashlib
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.binary_reader import Reader
 from mesh.errors import PeerError
@@ -42,8 +43,7 @@ class ChangeTooBig(BadChange):
     """The change exceeds a size limit, or would after run-length decoding."""
 
 
-@dataclass(frozen=True, slots=True)
-class Change:
+class Change(Struct, frozen=True):
     """The header of a change. `max_op` is its last operation's counter, or `start_op - 1` if it has no operations."""
 
     hash: bytes

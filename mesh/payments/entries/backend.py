@@ -4,9 +4,10 @@ Every device stores them, so they contain no path, credential or response body.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from enum import IntFlag, StrEnum
 from typing import Final, TypeGuard
+
+from msgspec import Struct, field
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -49,8 +50,7 @@ class Condition(IntFlag):
     DOWN = 16
 
 
-@dataclass(frozen=True, slots=True)
-class RejectedEvent:
+class RejectedEvent(Struct, frozen=True):
     tag: bytes
     type: str
     time_ms: int
@@ -62,8 +62,7 @@ class RejectedEvent:
         return self.tag.hex()
 
 
-@dataclass(frozen=True, slots=True)
-class BackendProgress:
+class BackendProgress(Struct, frozen=True):
     """How far one device has come with one backend."""
 
     backend: bytes
@@ -137,8 +136,7 @@ class BackendAction(StrEnum):
     REMOVE = "remove"
 
 
-@dataclass(frozen=True, slots=True)
-class BackendRequest:
+class BackendRequest(Struct, frozen=True):
     backend: bytes
     action: str
     """A :class:`BackendAction`, or one of a later release."""

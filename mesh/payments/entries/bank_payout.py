@@ -12,10 +12,11 @@ contain a name or an account number. :mod:`mesh.payments.views.wristbands.payout
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from enum import IntEnum
 from itertools import batched
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, decode_validated, encode
 from mesh.core.kinds import Kind, Lane
@@ -55,8 +56,7 @@ class PayoutRef(NamedTuple):
     id: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class BankPayout:
+class BankPayout(Struct, frozen=True):
     run: bytes
     claim: bytes
     card: bytes
@@ -72,8 +72,7 @@ class BankPayout:
         return encode([*fields, list(self.earlier)])
 
 
-@dataclass(frozen=True, slots=True)
-class PayoutRelease:
+class PayoutRelease(Struct, frozen=True):
     """Permission to hand a run's payouts to the bank. A large run has several, which differ only in `payouts`."""
 
     run: bytes
@@ -91,8 +90,7 @@ class PayoutRelease:
         return encode([self.run, self.created_ms, self.terms, self.digest, self.count, payouts])
 
 
-@dataclass(frozen=True, slots=True)
-class PayoutReversal:
+class PayoutReversal(Struct, frozen=True):
     card: bytes
     payout: bytes
     reason: ReversalReason
@@ -101,8 +99,7 @@ class PayoutReversal:
         return encode([self.card, self.payout, int(self.reason)])
 
 
-@dataclass(frozen=True, slots=True)
-class PayoutCorrection:
+class PayoutCorrection(Struct, frozen=True):
     card: bytes
     payout: bytes
     number: int

@@ -8,9 +8,10 @@ A till writes it twice: with the void, when the refund becomes due, and again wi
 it. Earlier releases relay it without reading it.
 """
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
@@ -28,8 +29,7 @@ class RefundState(IntEnum):
     """The card was not refunded, and a top-up has put the money back on a wristband."""
 
 
-@dataclass(frozen=True, slots=True)
-class CardRefund:
+class CardRefund(Struct, frozen=True):
     void: bytes
     """The tap id of the void."""
     state: RefundState

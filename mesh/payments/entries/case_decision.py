@@ -11,9 +11,10 @@ Taps are named by the hash prefix of the record that they wrote, because a dupli
 
 import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Any, Final
+
+from msgspec import Struct
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -23,6 +24,7 @@ from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefini
 from mesh.payments.entries.fields import is_bytes_of, is_int_in
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
+from mesh.values import replace
 
 DEFERRED: Final = hashlib.sha256(b"reimbursement deferred").digest()[:HASH_PREFIX_BYTES]
 """In `seen`, this marks a write-off that leaves the reimbursement undecided. It names no tap, so it moves no money."""
@@ -38,8 +40,7 @@ class CaseAction(IntEnum):
     UNBLOCK = 2
 
 
-@dataclass(frozen=True, slots=True)
-class CaseDecision:
+class CaseDecision(Struct, frozen=True):
     card: bytes
     consumed: bytes
     """Hash prefix of the double-spent record. Empty for an account that was reissued from different records."""

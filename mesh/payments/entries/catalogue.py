@@ -13,8 +13,9 @@ product needs it, because older devices read only version 1.
 import hashlib
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import folded_name
@@ -30,6 +31,7 @@ from mesh.limits import (
 )
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_digest_list, is_int_in
+from mesh.values import replace
 
 VAT_RATE_SCALE: Final = 10_000
 """VAT rates are in hundredths of a percent: 2000 is 20 %."""
@@ -40,8 +42,7 @@ class BadCatalogue(PeerError):
     """Malformed CATALOGUE entry body. Ledgers store the message, so its wording must not change."""
 
 
-@dataclass(frozen=True, slots=True)
-class Product:
+class Product(Struct, frozen=True):
     """An item of a price list. Its number stays the same in all later lists."""
 
     number: int
@@ -86,8 +87,7 @@ class Product:
         return (self.away_rate, self.deposit, self.staff_minor, self.hours, self.bars) == (None, 0, None, (), ())
 
 
-@dataclass(frozen=True, slots=True)
-class Catalogue:
+class Catalogue(Struct, frozen=True):
     """A price list. `digest` is the SHA-256 of its entry body, and is empty until the list is published."""
 
     products: tuple[Product, ...]

@@ -5,9 +5,10 @@
     body = [phone(8), [[log_id(16), last_seq], ...]]       ordered by log id
 """
 
-from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES
@@ -24,8 +25,7 @@ class BadPickup(PeerError):
     """Malformed CARRIED entry body."""
 
 
-@dataclass(frozen=True, slots=True)
-class Pickup:
+class Pickup(Struct, frozen=True):
     """A phone's id, and the (log id, last seq) of each log that it downloaded."""
 
     phone: bytes

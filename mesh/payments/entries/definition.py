@@ -5,8 +5,9 @@ entry is still stored and replicated, but has no effect.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, KnownHead
@@ -31,15 +32,13 @@ class InvalidEntry(PeerError):
     """
 
 
-@dataclass(frozen=True, slots=True)
-class WithRoot[Body]:
+class WithRoot[Body](Struct, frozen=True):
     """A decoder that also verifies the signatures in a body, and so needs the venue's root certificate."""
 
     verify: Callable[[bytes, VenueRoot], Body]
 
 
-@dataclass(frozen=True, slots=True)
-class EntryDefinition[Body]:
+class EntryDefinition[Body](Struct, frozen=True):
     kind: Kind
     lane: Lane | None
     """The lane (priority class) in which the kind is valid; None for any."""

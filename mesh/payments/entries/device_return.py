@@ -3,8 +3,9 @@
 The body is ``[serial, number, is_back]``. The device stays revoked, and no balance depends on this entry.
 """
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -15,8 +16,7 @@ from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefini
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 
-@dataclass(frozen=True, slots=True)
-class DeviceReturn:
+class DeviceReturn(Struct, frozen=True):
     serial: int
     number: int
     """One more than that of the statement which this one supersedes."""

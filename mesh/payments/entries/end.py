@@ -12,6 +12,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from msgspec import Struct
+
 from mesh.core.chain import KnownHead, parse_known_head
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane, Operation
@@ -52,8 +54,7 @@ class UnfinishedDeposits(NamedTuple):
         return encode([self.tap_id, self.deposits_minor])
 
 
-@dataclass(frozen=True, slots=True)
-class EndBody:
+class EndBody(Struct, frozen=True):
     money: KnownHead | None
     """The head of this process's money log; None if nothing was sold."""
     unfinished: tuple[UnfinishedTap, ...]

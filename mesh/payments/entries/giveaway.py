@@ -8,9 +8,10 @@ It is the first entry of the transaction that moves the money. No balance depend
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
@@ -49,8 +50,7 @@ type Amounts = Mapping[GiveawayReason, int]
 """Positive amounts in minor units."""
 
 
-@dataclass(frozen=True, slots=True)
-class Giveaway:
+class Giveaway(Struct, frozen=True):
     amounts: Amounts
     cashier: int = NO_CASHIER
     supervisor: int = NO_CASHIER

@@ -8,9 +8,10 @@
 An entry replaces its device's earlier ones. It contains no sentences: the observer words each fault.
 """
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -53,8 +54,7 @@ class Fault(NamedTuple):
     detail: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Health:
+class Health(Struct, frozen=True):
     revision: int
     """One more than in the device's newest entry that it knows of, so that no clock decides which is current."""
     directory: str

@@ -10,9 +10,10 @@
 Durations count from the entry's own timestamp, so they do not depend on the author's clock being right.
 """
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -67,8 +68,7 @@ class UplinkState(NamedTuple):
     unforwarded_entries: int
 
 
-@dataclass(frozen=True, slots=True)
-class Heartbeat:
+class Heartbeat(Struct, frozen=True):
     next_s: int
     """The author promises another heartbeat within this time."""
     zone: str

@@ -8,8 +8,9 @@ It is in the money log, so its position says which shift took the payment. It ch
 needs its TAP entry or a manager's adjustment. Further fields are ignored, so that later releases can add some.
 """
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane, Operation
@@ -22,8 +23,7 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.supplement import TOP_UP_METHODS
 
 
-@dataclass(frozen=True, slots=True)
-class KeptTopUp:
+class KeptTopUp(Struct, frozen=True):
     """`method`, `rounding_minor` and `cashier` are those of the tap's supplement."""
 
     tap: UnfinishedTap

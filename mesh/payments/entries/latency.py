@@ -4,8 +4,9 @@ Histograms give the quantiles. Tail latency is explained from the slowest tap of
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.kinds import Kind
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
@@ -22,8 +23,7 @@ from mesh.payments.entries.latency_body import (
 TAIL_QUANTILE: Final = 0.99
 
 
-@dataclass(frozen=True, slots=True)
-class TailCause:
+class TailCause(Struct, frozen=True):
     """A stage or cause of delay, the number of slow taps attributed to it, and their total excess over the median."""
 
     measure: Measure

@@ -12,7 +12,6 @@ histograms merge exactly by adding counts. The slowest tap is included because h
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from enum import IntEnum
 from itertools import pairwise
 from typing import Final
@@ -20,6 +19,7 @@ from typing import Final
 from ddsketch.ddsketch import BaseDDSketch
 from ddsketch.mapping import LogarithmicMapping
 from ddsketch.store import DenseStore
+from msgspec import Struct, field
 
 from mesh.core.codec import Value, decode_array, decode_unchecked, encode
 from mesh.errors import PeerError
@@ -119,8 +119,7 @@ class Distribution:
         return float(self._sketch.get_quantile_value(quantile) or 0.0)
 
 
-@dataclass(frozen=True, slots=True)
-class TapTimes:
+class TapTimes(Struct, frozen=True):
     """The durations of a single tap, by :class:`Measure`."""
 
     tap_id: bytes
@@ -131,8 +130,7 @@ class TapTimes:
         return self.durations_us.get(Measure.TOTAL, 0)
 
 
-@dataclass(frozen=True, slots=True)
-class LatencyBody:
+class LatencyBody(Struct, frozen=True):
     bins: Mapping[int, Mapping[int, int]] = field(default_factory=dict)
     """Counts by measure and bin."""
     slowest: TapTimes | None = None

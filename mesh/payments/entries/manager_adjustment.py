@@ -11,10 +11,11 @@ earlier releases would report such a MANAGER_ADJUSTMENT as malformed.
 :mod:`mesh.payments.views.wristbands.adjustments` decides which adjustments are in effect (docs/spec/adjustments.md).
 """
 
-from dataclasses import dataclass, replace
 from enum import IntEnum
 from functools import partial
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import check_device_name
@@ -29,6 +30,7 @@ from mesh.payments.entries.sale import RATE_MAX
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 from mesh.payments.formats.tap_labels import REPAID_DEPOSITS, VOIDED_DEPOSITS, with_prefix
+from mesh.values import replace
 
 NO_WRISTBAND: Final = b""
 ADJUSTMENT_KINDS: Final = (Kind.MANAGER_ADJUSTMENT, Kind.MANAGER_REFUND)
@@ -77,8 +79,7 @@ UNFINISHED_TOP_UP: Final = GapExtent(0, 0)
 """The gap of a torn top-up whose record is unknown. No record has this counter, and the subject is the tap id."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ManagerAdjustment:
+class ManagerAdjustment(Struct, frozen=True, kw_only=True):
     """Each amount may be negative. The venue bears or gains their difference, :attr:`venue_cost_minor`."""
 
     reason: Reason

@@ -8,8 +8,9 @@
     WRITE_OFF body = [serial, night, reason]
 """
 
-from dataclasses import dataclass
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.chain import KnownHead, parse_known_head
 from mesh.core.codec import Value, decode_array, encode
@@ -32,8 +33,7 @@ class BadNightEntry(PeerError):
     """Malformed CLOSE, NIGHT_END or WRITE_OFF entry body."""
 
 
-@dataclass(frozen=True, slots=True)
-class CloseBody:
+class CloseBody(Struct, frozen=True):
     """A selling device's statement that `money` is all that it has recorded so far."""
 
     is_final: bool
@@ -79,8 +79,7 @@ def serial_suffix(serial: int) -> bytes:
     return (serial % 256**PREFIX_BYTES).to_bytes(PREFIX_BYTES, "big")
 
 
-@dataclass(frozen=True, slots=True)
-class NightEndBody:
+class NightEndBody(Struct, frozen=True):
     night: int
     roster: tuple[RosterRow, ...]
 
@@ -105,8 +104,7 @@ def _parse_row(value: Value) -> RosterRow:
             raise BadNightEntry("a device of a NIGHT_END must be [serial suffix(8), log prefix(0 or 8), is_closed]")
 
 
-@dataclass(frozen=True, slots=True)
-class WriteOffBody:
+class WriteOffBody(Struct, frozen=True):
     """A manager's decision to stop waiting for a device, in one night or in `EVERY_NIGHT`."""
 
     serial: int

@@ -10,9 +10,10 @@ Released devices decode CLOSE, NIGHT_END and WRITE_OFF strictly, so each of thos
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import Value, decode_array, encode
@@ -55,8 +56,7 @@ _WRITERS: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class NightMark:
+class NightMark(Struct, frozen=True):
     event: NightEvent
     night: int
 
@@ -89,8 +89,7 @@ class SignOffType(IntEnum):
     """The device, of any role, is out of use. This gives up nothing."""
 
 
-@dataclass(frozen=True, slots=True)
-class SignOff:
+class SignOff(Struct, frozen=True):
     """A manager's decision about a device. It covers the device's logs up to `heads`, which has a seq by log id."""
 
     type: SignOffType
@@ -133,8 +132,7 @@ def _parse_heads(values: list[Value]) -> dict[bytes, int]:
     return heads
 
 
-@dataclass(frozen=True, slots=True)
-class FirstNight:
+class FirstNight(Struct, frozen=True):
     """A manager's statement that a device was enrolled too late to sell before `night`."""
 
     serial: int

@@ -8,9 +8,10 @@ It is committed with the tap's intent, so no wristband is written without it. No
 are ignored, so that later releases can add some.
 """
 
-from dataclasses import dataclass
 from enum import IntFlag
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane, Operation
@@ -27,8 +28,7 @@ class Waived(IntFlag):
     PROOF = 2
 
 
-@dataclass(frozen=True, slots=True)
-class Override:
+class Override(Struct, frozen=True):
     tap_id: bytes
     operation: Operation
     """PAYOUT or REISSUE."""

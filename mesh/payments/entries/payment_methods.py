@@ -5,9 +5,10 @@ that table instead of listing methods themselves, so that no method can be missi
 """
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.messages import _
 
@@ -26,8 +27,7 @@ class PaymentMethod(IntEnum):
     """Credit that was bought with a ticket. It pays only top-ups, and never occurs in a SALE entry."""
 
 
-@dataclass(frozen=True, slots=True)
-class MethodReporting:
+class MethodReporting(Struct, frozen=True):
     """The presentation of one payment method in reports."""
 
     label: str

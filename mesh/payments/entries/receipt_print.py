@@ -7,8 +7,9 @@
 It is committed before the receipt is printed, and moves no money. Earlier releases relay it without reading it.
 """
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
@@ -27,8 +28,7 @@ class BadPrint(PeerError):
     """Malformed PRINT entry body."""
 
 
-@dataclass(frozen=True, slots=True)
-class PrintBody:
+class PrintBody(Struct, frozen=True):
     sale: bytes
     """The nonce of the sale or refund."""
     receipt: int

@@ -8,8 +8,9 @@
 disputed branch. :mod:`mesh.payments.views.wristbands.reimbursements` decides how much is credited.
 """
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -21,8 +22,7 @@ from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
 
-@dataclass(frozen=True, slots=True)
-class ReimbursementBody:
+class ReimbursementBody(Struct, frozen=True):
     card: bytes
     consumed: bytes
     tap_id: bytes

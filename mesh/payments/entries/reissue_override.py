@@ -7,8 +7,9 @@
 Only earlier releases write it, before the reissue is armed. :mod:`mesh.payments.entries.override` has taken its place.
 """
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -19,8 +20,7 @@ from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
 
-@dataclass(frozen=True, slots=True)
-class ReissueOverride:
+class ReissueOverride(Struct, frozen=True):
     wristband: bytes
     amount_minor: int
     """The balance to move."""

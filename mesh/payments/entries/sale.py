@@ -12,10 +12,11 @@ hash of the order, so the signed TAP commits to its lines (:func:`derive_tap_id`
 """
 
 import hashlib
-from dataclasses import dataclass
 from enum import IntEnum
 from functools import lru_cache
 from typing import Final, TypeGuard
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import Value, decode_array, encode
@@ -69,8 +70,7 @@ TAKEAWAY: Final = 1
 _METHOD_MAX: Final = int(max(PAYMENT_METHODS))
 
 
-@dataclass(frozen=True, slots=True)
-class OrderLine:
+class OrderLine(Struct, frozen=True):
     """A line of an order. `rate` (VAT in hundredths of a percent) and `net_minor` are None if no VAT is stated."""
 
     kind: LineKind
@@ -100,8 +100,7 @@ def _line_value(line: OrderLine) -> Value:
     ]
 
 
-@dataclass(frozen=True, slots=True)
-class Order:
+class Order(Struct, frozen=True):
     catalogue: bytes
     """Digest of the price list, 32 bytes; empty where the venue has none."""
     cashier: int
@@ -116,8 +115,7 @@ class Order:
         return [self.catalogue, self.cashier, self.place, self.begun_ms, lines]
 
 
-@dataclass(frozen=True, slots=True)
-class Tender:
+class Tender(Struct, frozen=True):
     """A payment towards an order. `reference` is a tap id, a voucher number or a bank card terminal's response."""
 
     kind: PaymentMethod
@@ -125,8 +123,7 @@ class Tender:
     reference: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class SaleBody:
+class SaleBody(Struct, frozen=True):
     number: int
     """The receipt number, which is consecutive on each device, even across restarts, unless entries were lost."""
     nonce: bytes

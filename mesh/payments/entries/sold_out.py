@@ -5,8 +5,9 @@
     body = [product, number, is_sold_out]
 """
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -16,8 +17,7 @@ from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefini
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 
-@dataclass(frozen=True, slots=True)
-class SoldOutSwitch:
+class SoldOutSwitch(Struct, frozen=True):
     product: int
     number: int
     """Exceeds that of every switch of this product that the author knew."""

@@ -16,6 +16,7 @@ import hashlib
 from dataclasses import dataclass
 from typing import Final
 
+from msgspec import Struct
 from nacl import pwhash
 
 from mesh.core.codec import Value, decode_array, encode
@@ -38,8 +39,7 @@ class BadStaff(PeerError):
     """Malformed STAFF entry body."""
 
 
-@dataclass(frozen=True, slots=True)
-class Cashier:
+class Cashier(Struct, frozen=True):
     """A member of staff. The number stays the same in all later lists."""
 
     number: int

@@ -10,9 +10,10 @@ A row is a byte string, so that a device stores it without decoding it. Only a t
 
 import struct
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, TypeGuard
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane, Role
@@ -41,8 +42,7 @@ class StandingState(IntEnum):
     HELD = 2
 
 
-@dataclass(frozen=True, slots=True)
-class Standing:
+class Standing(Struct, frozen=True):
     """The records of one wristband that the ledger knows to be outdated. The default restricts nothing."""
 
     state: StandingState = StandingState.CURRENT
@@ -66,8 +66,7 @@ def decode_standing(data: bytes) -> Standing:
     return Standing(StandingState(state), seq, record, tuple(data[at : at + SPENT_PREFIX_BYTES] for at in starts))
 
 
-@dataclass(frozen=True, slots=True)
-class StandingUpdate:
+class StandingUpdate(Struct, frozen=True):
     number: int
     """Of two updates by one ledger, that with the higher number is the later."""
     rows: Sequence[bytes]

@@ -9,8 +9,9 @@
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import check_device_name, folded_name
@@ -32,8 +33,7 @@ class DeviceMark(NamedTuple):
     last_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class StockCount:
+class StockCount(Struct, frozen=True, eq=False):
     time_ms: int
     """Later than that of every count which the office knew."""
     numbers: Mapping[tuple[str, int], int]

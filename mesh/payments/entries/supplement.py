@@ -10,9 +10,10 @@ reading it. Further fields are ignored, so that later releases can add some.
 Earlier releases reject the method TICKET, so a supplement with that method is a TICKET_SUPPLEMENT entry.
 """
 
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
@@ -27,8 +28,7 @@ TOP_UP_METHODS: Final = frozenset({PaymentMethod.CASH, PaymentMethod.CARD})
 SUPPLEMENT_KINDS: Final = frozenset({int(Kind.SUPPLEMENT), int(Kind.TICKET_SUPPLEMENT)})
 
 
-@dataclass(frozen=True, slots=True)
-class Supplement:
+class Supplement(Struct, frozen=True):
     cashier: int
     """The cashier who made the refund or tap; 0 if nobody signed in."""
     method: PaymentMethod = PaymentMethod.CASH

@@ -15,8 +15,9 @@
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final, cast
+
+from msgspec import Struct
 
 from mesh.core.codec import Value, are_canonical, decode_all_unchecked, decode_array, encode
 from mesh.core.kinds import Operation
@@ -43,8 +44,7 @@ class BadTapBody(PeerError):
     """Malformed TAP, ABORT or BORNE entry body."""
 
 
-@dataclass(frozen=True, slots=True)
-class TapBody:
+class TapBody(Struct, frozen=True):
     """A change to the balance of one wristband."""
 
     tap_id: bytes
@@ -61,8 +61,7 @@ class TapBody:
         return encode([*fields, self.about] if self.about else fields)
 
 
-@dataclass(frozen=True, slots=True)
-class AbortBody:
+class AbortBody(Struct, frozen=True):
     """An aborted tap. If its record appears on the wristband anyway, the amount is credited back once."""
 
     tap_id: bytes

@@ -7,11 +7,12 @@ money. Rules that involve several taps are in :mod:`mesh.payments.views.wristban
 
 import struct
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import Enum
 from functools import cache
 from hashlib import sha256
 from typing import Final, Protocol
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import KnownHead
@@ -62,8 +63,7 @@ REQUIRED_ROLE: Final[dict[int, Role]] = {
 assert REQUIRED_ROLE.keys() == set(Operation)
 
 
-@dataclass(frozen=True, slots=True)
-class LogAuthor:
+class LogAuthor(Struct, frozen=True):
     """The identity and permissions of a log's author, fixed by the certificate in its genesis."""
 
     key_id: bytes
@@ -105,8 +105,7 @@ def abort_applies(abort_log: MoneyLog, abort_seq: int, tap_log: MoneyLog, tap_se
     return any(head.log_id == tap_log.log_id and head.seq >= tap_seq for head in abort_log.known_heads)
 
 
-@dataclass(frozen=True, slots=True)
-class ValidTap:
+class ValidTap(Struct, frozen=True):
     """A validated tap: the wristband id (`card`) and the transaction (`fact`) for its account."""
 
     card: bytes
@@ -115,8 +114,7 @@ class ValidTap:
     """Reissues only: the matching debit of the old wristband."""
 
 
-@dataclass(frozen=True, slots=True)
-class VoidOrReissue:
+class VoidOrReissue(Struct, frozen=True):
     """The validation result of a void or a reissue. `operation` is VOID, REISSUE or CORRECTED."""
 
     card: bytes

@@ -9,9 +9,10 @@
 
 import struct
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from itertools import starmap
 from typing import Final, NamedTuple
+
+from msgspec import Struct, field
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -33,8 +34,7 @@ type TicketAck = Mapping[bytes, frozenset[bytes]]
 """The lists that a till has, each with the tickets of which that till loaded more than the list leaves."""
 
 
-@dataclass(frozen=True, slots=True)
-class TicketList:
+class TicketList(Struct, frozen=True):
     """Some rows of an import. For each ticket, the highest `number` counts, and then the smallest amount."""
 
     number: int

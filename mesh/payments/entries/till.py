@@ -9,9 +9,10 @@ A close includes the running totals of its Z (end-of-day) report, so the next re
 of all receipts ever issued, and the sum of their absolute amounts, which never decreases.
 """
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
@@ -43,8 +44,7 @@ class TillAction(IntEnum):
     """The drawer was counted at this amount, which ends the business day."""
 
 
-@dataclass(frozen=True, slots=True)
-class ClosingTotals:
+class ClosingTotals(Struct, frozen=True):
     """The signed totals of Z report number `z`. The receipt numbers are 0 for a day without receipts."""
 
     z: int
@@ -65,8 +65,7 @@ class ClosingTotals:
         ]
 
 
-@dataclass(frozen=True, slots=True)
-class TillBody:
+class TillBody(Struct, frozen=True):
     what: TillAction
     cashier: int
     amount_minor: int = 0

@@ -8,8 +8,9 @@ It says that the till with this key id topped up the wristband by `amount_minor`
 :mod:`mesh.payments.views.wristbands.missing_top_ups` credits those that no valid tap accounts for.
 """
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -20,8 +21,7 @@ from mesh.payments.entries.fields import is_bytes_of, is_int_in
 from mesh.payments.entries.wristband_record import KEY_ID_BYTES, WRISTBAND_ID_BYTES
 
 
-@dataclass(frozen=True, slots=True)
-class TopUpCredit:
+class TopUpCredit(Struct, frozen=True):
     card: bytes
     till: bytes
     amount_minor: int

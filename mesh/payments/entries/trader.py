@@ -12,10 +12,11 @@ These entries reach every device and cannot be erased, so the trader's business 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import date
 from functools import partial
 from typing import Final, NamedTuple, TypeGuard
+
+from msgspec import Struct
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import check_device_name
@@ -36,8 +37,7 @@ class BadTraderEntry(PeerError):
     """Malformed TRADER, TRADER_PAYMENT or TRADER_STATEMENT entry body."""
 
 
-@dataclass(frozen=True, slots=True)
-class Commission:
+class Commission(Struct, frozen=True):
     """The organiser's share of a trader's sales. Both rates are in hundredths of a percent."""
 
     rate: int = 0
@@ -47,8 +47,7 @@ class Commission:
     """True if the rate applies to sales without their VAT."""
 
 
-@dataclass(frozen=True, slots=True)
-class Assignment:
+class Assignment(Struct, frozen=True):
     """Sets a trader's commission for the whole event, and gives it these registers for these nights."""
 
     revision: int
@@ -64,8 +63,7 @@ class Assignment:
         return encode([self.revision, self.trader, *commission, self.nights[0], self.nights[-1], serials])
 
 
-@dataclass(frozen=True, slots=True)
-class Payment:
+class Payment(Struct, frozen=True):
     """Money that the organiser paid to a trader, or received from it if negative. Equal entries are one payment."""
 
     trader: str
@@ -152,8 +150,7 @@ class Amounts(NamedTuple):
         }
 
 
-@dataclass(frozen=True, slots=True)
-class IssuedStatement:
+class IssuedStatement(Struct, frozen=True):
     number: int
     trader: str
     night: int

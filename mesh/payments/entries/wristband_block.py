@@ -5,8 +5,9 @@
     body = [wristband(8), blocked_ms, is_lifted]
 """
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
@@ -17,8 +18,7 @@ from mesh.payments.entries.fields import is_int_in
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
 
-@dataclass(frozen=True, slots=True)
-class WristbandBlock:
+class WristbandBlock(Struct, frozen=True):
     wristband: bytes
     blocked_ms: int
     """Identifies the block, so the entry that lifts it has the same time."""

@@ -18,11 +18,11 @@ is truncated to 2 bytes and its `parent` to 4, padded with zeros. The functions 
 
 import hashlib
 import struct
-from dataclasses import dataclass
 from typing import Final
 
 import nacl.bindings
 import nacl.exceptions
+from msgspec import Struct
 
 from mesh.core.signing import Domain
 from mesh.errors import PeerError
@@ -59,8 +59,7 @@ class BadWristbandRecord(PeerError):
     """The data is not a valid wristband record of a known version."""
 
 
-@dataclass(frozen=True, slots=True)
-class WristbandRecord:
+class WristbandRecord(Struct, frozen=True):
     """A decoded record. The module docstring describes the fields."""
 
     card: bytes

@@ -10,8 +10,9 @@ The service signs after its database has committed the whole chain that ends in 
 all ancestors of its head. A forked log gets one per head. Formats and field names call it a `receipt`.
 """
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import Value, encode
@@ -40,8 +41,7 @@ class BadReceipt(PeerError):
     """The acknowledgement is malformed or has an unknown version."""
 
 
-@dataclass(frozen=True, slots=True)
-class Acknowledgement:
+class Acknowledgement(Struct, frozen=True):
     """The service's report on the chain of `log_id` from its genesis to `head_id`."""
 
     log_id: bytes
@@ -72,8 +72,7 @@ class Acknowledgement:
         return self.fully_verified and not self.set_aside_count
 
 
-@dataclass(frozen=True, slots=True)
-class VerifiedAcknowledgement:
+class VerifiedAcknowledgement(Struct, frozen=True):
     """An acknowledgement with its verified signer and signed encoding."""
 
     receipt: Acknowledgement

@@ -8,9 +8,10 @@
 A batch states absolute positions and carries its signer's certificate, so it is valid without any other entry.
 """
 
-from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import Value
@@ -41,8 +42,7 @@ class AcknowledgedHead(NamedTuple):
     """Sales minus voids on the chain, as in an individual acknowledgement. None if the log is forked."""
 
 
-@dataclass(frozen=True, slots=True)
-class AcknowledgementBatch:
+class AcknowledgementBatch(Struct, frozen=True):
     """The heads of some logs in one epoch of one service's ledger, in ascending order of log id."""
 
     heads: tuple[AcknowledgedHead, ...]
@@ -50,8 +50,7 @@ class AcknowledgementBatch:
     certificate: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class VerifiedAcknowledgementBatch:
+class VerifiedAcknowledgementBatch(Struct, frozen=True):
     """A batch with its verified signer and signed encoding."""
 
     batch: AcknowledgementBatch

@@ -11,8 +11,9 @@ a service that knows no approvals still answers, because it identifies a record 
 
 import hashlib
 import struct
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.codec import decode_array, encode
 from mesh.limits import CHECK_REQUEST_BYTES_MAX
@@ -29,8 +30,7 @@ def tap_digest(tap_id: bytes) -> bytes:
     return hashlib.sha256(tap_id).digest()[:_TAP_DIGEST_BYTES]
 
 
-@dataclass(frozen=True, slots=True)
-class Approval:
+class Approval(Struct, frozen=True):
     """What a device asks the settlement service to approve. `card` is the id of the wristband whose account pays."""
 
     card: bytes

@@ -11,9 +11,10 @@ sales a reset left out. A register's receipt numbers are consecutive across rest
 across logs. See docs/spec/entry.md.
 """
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, TypeGuard
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import Value, decode_array, encode
@@ -47,8 +48,7 @@ class FiscalState(IntEnum):
     """Submission waits for an operator to create a new fiscal system or correct a record."""
 
 
-@dataclass(frozen=True, slots=True)
-class Begun:
+class Begun(Struct, frozen=True):
     """A partly submitted sale: the API has accepted the first of its two records."""
 
     record_id: str
@@ -56,8 +56,7 @@ class Begun:
     """The record's index in the outage, or None if it was submitted online."""
 
 
-@dataclass(frozen=True, slots=True)
-class OutageUnderWay:
+class OutageUnderWay(Struct, frozen=True):
     """The state needed to resume replaying offline sales. Records are never renumbered."""
 
     anchor_id: str
@@ -71,8 +70,7 @@ class OutageUnderWay:
     """Unix time of the outage's first record."""
 
 
-@dataclass(frozen=True, slots=True)
-class FiscalMark:
+class FiscalMark(Struct, frozen=True):
     """A register's submission checkpoint. Ids, signatures and seeds come from the API, and are empty until known."""
 
     register: int
@@ -128,8 +126,7 @@ class FiscalMark:
         ]
 
 
-@dataclass(frozen=True, slots=True)
-class VerifiedMark:
+class VerifiedMark(Struct, frozen=True):
     """A mark with its verified signer and signed encoding."""
 
     mark: FiscalMark

@@ -19,7 +19,7 @@ rather than stored, so a crash between two writes can neither lose a code nor le
 import hmac
 import re
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
@@ -33,6 +33,7 @@ from mesh.core.join_messages import JOIN_VERSION, BadJoinMessage, JoinRefused, p
 from mesh.core.kinds import SELLING, Role
 from mesh.core.zone import plain_zone
 from mesh.errors import PeerError
+from mesh.values import replace
 
 SHEET_VERSION: Final = 1
 _ALREADY_USED: Final = "was already used by a device"

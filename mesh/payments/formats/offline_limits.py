@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
+from msgspec import Struct
+
 from mesh.limits import ALLOWANCE_PERIOD_MAX, ALLOWANCE_TAPS_MAX, AMOUNT_MINOR_MAX, VELOCITY_WINDOW_S_MAX
 
 DEFAULT_CEILING_TAPS: Final = 3
@@ -48,8 +50,7 @@ class Limit(IntEnum):
     """Number of taps within a time window."""
 
 
-@dataclass(frozen=True, slots=True)
-class OfflineLimits:
+class OfflineLimits(Struct, frozen=True):
     """The offline limits in force. Amounts are in minor units."""
 
     ceiling_minor: int
@@ -68,8 +69,7 @@ class OfflineLimits:
         return min(self.ceiling_minor, per_tap_cap_minor * self.taps_max)
 
 
-@dataclass(frozen=True, slots=True)
-class Caps:
+class Caps(Struct, frozen=True):
     """Maximum amounts that apply both online and offline, in minor units."""
 
     top_up_minor: int

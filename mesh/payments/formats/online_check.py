@@ -10,9 +10,10 @@ Requests and responses are entries in control logs, which replicate first. A res
 (`card`) and to the request's `record_hash`, in which a reader also names the tap (:mod:`.formats.approval`).
 """
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import decode_array, encode
@@ -53,8 +54,7 @@ class CheckVerdict(IntEnum):
     """The tap that wrote the record is invalid: it was aborted, or its device was revoked or equivocated."""
 
 
-@dataclass(frozen=True, slots=True)
-class CheckRequest:
+class CheckRequest(Struct, frozen=True):
     """A reader's request to authorise a wristband record that has reached `limit`."""
 
     card: bytes
@@ -66,8 +66,7 @@ class CheckRequest:
         return encode([self.card, self.record_hash, int(self.limit)])
 
 
-@dataclass(frozen=True, slots=True)
-class CheckResponse:
+class CheckResponse(Struct, frozen=True):
     """The service's decision on one wristband record."""
 
     card: bytes
@@ -80,8 +79,7 @@ class CheckResponse:
     certificate: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class VerifiedCheckResponse:
+class VerifiedCheckResponse(Struct, frozen=True):
     """A response with its verified signer and signed encoding."""
 
     answer: CheckResponse

@@ -10,8 +10,9 @@ lists them instead, and applies only to epochs of its own signer (docs/spec/sett
 """
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import Value
@@ -32,8 +33,7 @@ class BadSuccession(PeerError):
     """The bytes are not a valid epoch succession."""
 
 
-@dataclass(frozen=True, slots=True)
-class Succession:
+class Succession(Struct, frozen=True):
     """A verified statement that `epoch` supersedes other epochs of `signer`. `data` is its signed encoding."""
 
     epoch: bytes

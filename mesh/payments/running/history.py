@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Mapping
 from collections.abc import Set as AbstractSet
-from dataclasses import replace
 
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Lane
@@ -14,6 +13,7 @@ from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from mesh.shell.storage.damage import MARKER_SUFFIX, is_missing_or_empty
 from mesh.shell.storage.store import OWN_FILE
+from mesh.values import replace
 
 
 class OwnHistory:

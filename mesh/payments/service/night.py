@@ -3,7 +3,6 @@
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Any, Final
@@ -24,6 +23,7 @@ from mesh.payments.views.night.scope import NightChoice
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.damage import DAMAGE_CODE
 from mesh.shell.system.clock import unix_ms
+from mesh.values import replace
 
 _REPORT_ACCOUNTS_MAX: Final = 4096
 """Each section of a report reads the same replaced, adjusted and disputed wristbands."""

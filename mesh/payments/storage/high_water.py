@@ -12,9 +12,10 @@ import os
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.chain import EntryBatch, KnownHead
 from mesh.core.codec import Value, decode_array, encode
@@ -23,6 +24,7 @@ from mesh.errors import PeerError
 from mesh.payments.entries.sale import decode_sale
 from mesh.payments.entries.till import decode_till
 from mesh.shell.system.files import open_descriptor
+from mesh.values import replace
 
 HIGH_WATER_FILE: Final = "high-water-mark"
 LOST_HEADS_MAX: Final = 16
@@ -30,8 +32,7 @@ _FILE_BYTES_MAX: Final = 4096
 _LENGTH_BYTES: Final = 2
 
 
-@dataclass(frozen=True, slots=True)
-class HighWaterMark:
+class HighWaterMark(Struct, frozen=True):
     head: KnownHead | None = None
     """The last money entry that the device committed."""
     receipt: int = 0

@@ -8,13 +8,13 @@ from array import array
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 from itertools import chain, islice
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
 import apsw
+from msgspec import Struct
 
 from mesh.core.certificate import ForeignVenue, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis, split_batch
@@ -49,8 +49,7 @@ _INCOMPLETE: Final = "is damaged: some of its entries cannot be found"
 """Damage can also hide rows without any error from SQLite."""
 
 
-@dataclass(frozen=True, slots=True)
-class SourceLog:
+class SourceLog(Struct, frozen=True):
     """A log with a verified genesis. `entries` yields (seq, entry) pairs, about `length` of them."""
 
     genesis: Genesis

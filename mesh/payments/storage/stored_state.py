@@ -7,7 +7,6 @@ it. The views of wristbands, sales and vouchers lack those until :meth:`StoredSt
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
-from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -33,6 +32,7 @@ from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, 
 from mesh.shell.storage.damage import explain_log_damage
 from mesh.shell.storage.replay import LogReplay, drop_shorter_copies, plan_replays, require_all_logs
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, StoredLog, forked_branches
+from mesh.values import replace
 
 _RECENT_ENTRIES: Final = 512
 """This many entries at the end of an acknowledgement log usually supersede the others (docs/spec/settlement.md)."""

@@ -8,10 +8,11 @@ recover. Everything else therefore reads only intact stores.
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
-from dataclasses import dataclass, field, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
+
+from msgspec import Struct, field
 
 from mesh.core.certificate import VenueRoot, parse_venue_root
 from mesh.core.chain import parse_genesis, split_batch
@@ -28,6 +29,7 @@ from mesh.shell.storage.replay import LogReplay
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.wal import wal_bytes
+from mesh.values import replace
 
 STORE_FILES: Final = (OWN_FILE, REPLICA_FILE)
 DAMAGE_ADVICE: Final = "Keep a copy of the device's files, and run 'tapmesh doctor' on it."
@@ -41,8 +43,7 @@ _LONG_BATCHES: Final = "SELECT last_seq - first_seq + 1, entries, tip FROM run W
 _NAMED_GAPS_MAX: Final = 5
 
 
-@dataclass(slots=True)
-class Stores:
+class Stores(Struct):
     """A directory's open stores by file name, own.db first. If there are `problems`, some are temporary copies."""
 
     directory: Path

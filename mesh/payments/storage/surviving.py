@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +13,7 @@ from mesh.limits import BATCH_BYTES_MAX
 from mesh.payments.storage.salvage import SourceFile, SourceLog
 from mesh.progress import show_step
 from mesh.shell.storage.store import BatchStore, Durability
+from mesh.values import replace
 
 _WINDOW_ENTRIES: Final = 128
 """A receiver applies this many entries without yielding to a tap."""

@@ -1,6 +1,6 @@
 """How much of an account a bank payout may pay now, and why it is held back (spec/money.md, "What is payable")."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
@@ -21,6 +21,7 @@ from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import assess_replaced, with_predecessors
 from mesh.payments.views.wristbands.statement import AccountStatement, wristband_statement
 from mesh.payments.views.wristbands.terms import Term, Terms, balance_terms, deduct, deducted_minor
+from mesh.values import replace
 
 
 class Hold(StrEnum):

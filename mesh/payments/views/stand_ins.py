@@ -9,7 +9,6 @@ Suppose that a lost till is known to have credited a guest 10.00, and that a man
 
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import replace
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -18,6 +17,7 @@ from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerA
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.witnesses import Wristbands
+from mesh.values import replace
 
 _LABEL: Final = b"\xfftap"
 _SUBJECT: Final = Struct(">4sI8s")

@@ -1,7 +1,6 @@
 """The bars that a register has worked for, by its own logs (docs/spec/bars.md). An empty name means no bar."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.log_flags import stated_night
@@ -11,6 +10,7 @@ from mesh.payments.views.config.bars import Bars
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.sales.journal import Journal
 from mesh.payments.views.sales.log_order import RegisterLog, money_logs_by_id
+from mesh.values import replace
 
 
 def bars_with_sales(views: DeviceViews, register: DeviceCertificate) -> set[str]:

@@ -5,7 +5,6 @@ running reader need not. Only the owner of the device's keys and stores can writ
 """
 
 from collections.abc import Iterable
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Final, cast
@@ -18,6 +17,7 @@ from mesh.core.entry import BadField, decode_entry
 from mesh.replication.events import BatchImported
 from mesh.shell.devices.host import Host
 from mesh.shell.system.files import read_file
+from mesh.values import replace
 
 ENTRIES_SUFFIX: Final = ".entries"
 REQUEST_BYTES_MAX: Final = 8 * 1024 * 1024

@@ -14,7 +14,6 @@ Private keys are generated on the device and never leave it.
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +22,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from msgspec import Struct
 
 from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
@@ -80,8 +80,7 @@ class FileKey:
         return f"FileKey(public_key={self._public_key.hex()})"
 
 
-@dataclass(frozen=True, slots=True)
-class Identity:
+class Identity(Struct, frozen=True):
     """An enrolled device's certificates, and the signer for its log key. See :func:`load_identity`."""
 
     directory: Path

@@ -18,7 +18,6 @@ import os
 import secrets
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
 from typing import Final
 
 import nacl.bindings
@@ -34,6 +33,7 @@ from mesh.limits import PIN_BYTES_MAX
 from mesh.shell.identity.pkcs11_uri import TokenUri
 from mesh.shell.identity.signers import KeyFailed
 from mesh.shell.system.files import read_private_file
+from mesh.values import replace
 
 PIN_VARIABLE: Final = "TAPMESH_PKCS11_PIN"
 KEY_ID_BYTES: Final = 16

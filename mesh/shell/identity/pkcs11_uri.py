@@ -15,10 +15,11 @@
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes
+
+from msgspec import Struct
 
 from mesh.errors import LocalError
 from mesh.limits import TOKEN_URI_CHARS_MAX
@@ -34,8 +35,7 @@ class BadTokenUri(LocalError):
     """The text is not a supported PKCS #11 URI."""
 
 
-@dataclass(frozen=True, slots=True)
-class TokenUri:
+class TokenUri(Struct, frozen=True):
     """The location of a token and, optionally, of a key in it."""
 
     module: Path

@@ -14,7 +14,7 @@ and filters them.
 
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from ipaddress import ip_address
 from typing import Final
@@ -45,6 +45,7 @@ from mesh.shell.net.discovery_events import (
 )
 from mesh.shell.net.interfaces import ADDRESS_POLL_S, OwnAddress, nearest_first, no_network_reason, own_addresses
 from mesh.shell.net.mdns import MDNS_ERRORS, close_mdns, open_mdns, register
+from mesh.values import replace
 
 SERVICE_TYPE: Final = "_tapmesh._tcp.local."
 PROTOCOL_VERSION: Final = "1"

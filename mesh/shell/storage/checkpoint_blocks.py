@@ -7,11 +7,11 @@ without a value is a tombstone, which marks a deletion.
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 from zlib import crc32
 
 import cbor2
+from msgspec import Struct, field
 
 BLOCK_BYTES: Final = 32 * 1024
 """A block is closed at this size. Larger blocks are cheaper to delete, but slower to read a value from."""
@@ -74,8 +74,7 @@ def _locate_records(number: int, directory: bytes) -> Iterator[tuple[bytes, Loca
         start += size << _FIELD_BITS
 
 
-@dataclass(slots=True)
-class _OpenBlock:
+class _OpenBlock(Struct):
     keys: list[bytes] = field(default_factory=list)
     records: list[bytes] = field(default_factory=list)
     size: int = 0
@@ -109,8 +108,7 @@ class BlockBuilder:
         return Block(self._last_number, table, directory, b"".join(block.records))
 
 
-@dataclass(slots=True)
-class _Usage:
+class _Usage(Struct):
     size: int
     checksum: int
     live_bytes: int

@@ -1,7 +1,6 @@
 """Reading of the stored batches that a checkpoint does not cover, with validation of their hash links."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Protocol
 
@@ -13,6 +12,7 @@ from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
 from mesh.replication.frontier import Branch, Segment
 from mesh.shell.storage.checkpoint_file import CheckpointUnusable
 from mesh.shell.storage.store import StoredBatch, StoredLog
+from mesh.values import replace
 
 _STALE = "it covers entries that the stores no longer have"
 

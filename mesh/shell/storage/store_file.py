@@ -7,12 +7,12 @@ rows that were never synced. The next open checkpoints and truncates the WAL fir
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
 import apsw
+from msgspec import Struct
 
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.tap_delays import timed_commit
@@ -47,8 +47,7 @@ CREATE TABLE IF NOT EXISTS statement (digest BLOB PRIMARY KEY, body BLOB NOT NUL
 """Additions that need no migration, and so no new schema version."""
 
 
-@dataclass(frozen=True, slots=True)
-class Layout:
+class Layout(Struct, frozen=True):
     """The format of a file: its SQLite application id, schema version and tables."""
 
     application_id: int

@@ -6,7 +6,6 @@ methods to misbehave over ordinary links. They stop creating entries after the s
 
 import random
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from typing import ClassVar
 
 from mesh.core.chain import EntryBatch, encode_batch
@@ -23,6 +22,7 @@ from mesh.testing.venue_sim.world import World
 from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import MemoryStore
+from mesh.values import replace
 from reader.card import seal
 
 

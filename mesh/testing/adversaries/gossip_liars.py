@@ -1,6 +1,5 @@
 """Adversaries that abuse the gossip protocol with false announcements, unanswered requests or floods."""
 
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
@@ -23,6 +22,7 @@ from mesh.replication.messages import (
 from mesh.testing.adversaries.base import AdversaryProcess
 from mesh.testing.scenario import Adversary
 from mesh.testing.virtual.network import ConnectionEnd
+from mesh.values import replace
 
 LIE_PROBABILITY: Final = 0.4
 SEQ_EXCESS_MAX: Final = 1000

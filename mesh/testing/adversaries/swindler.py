@@ -5,7 +5,6 @@ which :mod:`mesh.testing.invariants.audit` verifies entry by entry.
 """
 
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.chain import NONCE_BYTES, KnownHead, encode_genesis, parse_genesis
@@ -21,6 +20,7 @@ from mesh.testing.adversaries.base import AdversaryProcess
 from mesh.testing.adversaries.planter import Planter
 from mesh.testing.scenario import Adversary
 from mesh.testing.virtual.authority import EnrolledDevice, derive_seed
+from mesh.values import replace
 from reader.card import seal
 
 SWINDLES_EVERY_S: Final = (2.0, 6.0)

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict, dataclass, fields, replace
+from dataclasses import asdict, dataclass, fields
 from typing import Any, Final
 
 from mesh.testing.command.scenario_text import as_toml
@@ -10,6 +10,7 @@ from mesh.testing.command.shrink import ShrinkResult
 from mesh.testing.run import SimulationResult
 from mesh.testing.scenario import Scenario
 from mesh.testing.sweep import SeedResult, replay_command
+from mesh.values import replace
 
 FORMAT: Final = "tapmesh-sim/1"
 _DECLINE_NAMES: Final = {"held": "blocked"}

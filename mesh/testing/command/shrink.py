@@ -6,12 +6,13 @@ or the run budget is spent. The result is only a local minimum, because every ch
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from itertools import batched
 from typing import Any, Final
 
 from mesh.testing.scenario import BadScenario, CourierConfig, Scenario, ZoneConfig, validate_scenario
+from mesh.values import replace
 
 DEFAULT_TRIES: Final = 150
 DURATION_S_MIN: Final = 10.0

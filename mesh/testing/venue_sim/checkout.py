@@ -6,7 +6,7 @@ NFC reads and writes take time. Removing the wristband or cutting the power duri
 import random
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -19,6 +19,7 @@ from mesh.testing.venue_sim.card_terminal import ChargeResponse, SimCardTerminal
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.wristband import SimWristband
 from mesh.testing.virtual.store import MemoryStore
+from mesh.values import replace
 from reader.card import BLANK_SLOT
 from reader.orders.intent import Intent, OpenIntent, decode_open_intents, next_basket
 from reader.orders.order import CheckoutOrder

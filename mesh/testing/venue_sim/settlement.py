@@ -9,7 +9,6 @@ import random
 import shutil
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -51,6 +50,7 @@ from mesh.testing.venue_sim.uplink_forger import UplinkForger
 from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.clock import VirtualClock
 from mesh.testing.virtual.coroutines import Suspend, run_coroutine
+from mesh.values import replace
 
 UPLINK_LATENCY_S: Final = (0.02, 0.15)
 """One-way latency between a gateway and the service."""

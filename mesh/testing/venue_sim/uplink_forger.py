@@ -2,7 +2,6 @@
 
 import random
 from collections import deque
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.entry import SIGNATURE_BYTES
@@ -10,6 +9,7 @@ from mesh.core.signing import SignStatement
 from mesh.payments.formats.acknowledgement import decode_acknowledgement, sign_acknowledgement
 from mesh.payments.formats.acknowledgement_batch import decode_acknowledgement_batch, sign_acknowledgement_batch
 from mesh.testing.virtual.authority import EnrolledDevice
+from mesh.values import replace
 
 FORGED_EXCESS: Final = 1000
 

@@ -1,6 +1,5 @@
 """Wristband faults: cloning, rollback, forgery, and consecutive torn writes at two bars."""
 
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
@@ -14,6 +13,7 @@ from mesh.testing.venue_sim.attendee import Attendee
 from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
 from mesh.testing.venue_sim.wristband import wristband_id_of
+from mesh.values import replace
 from reader.card import ValidWristband, read_card
 
 TEAR_RANGES: Final = ((RECORD_BYTES, SIGNED_RECORD_BYTES - 1), (31, 33))

@@ -6,7 +6,7 @@ a simulated power cut roll back unsynced writes.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +17,7 @@ from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_SEQ_MAX
 from mesh.ports import Chunk
 from mesh.replication.frontier import Branch, Segment
 from mesh.shell.storage.store import StoredBatch, StoredLog
+from mesh.values import replace
 
 _MEMORY_PATH: Final = Path("memory")
 

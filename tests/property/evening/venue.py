@@ -6,7 +6,8 @@ the antenna are simulated, as in `tests.simulators.shell`.
 
 import math
 import random
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 

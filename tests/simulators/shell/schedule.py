@@ -2,7 +2,7 @@
 
 import random
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Final
 

@@ -1,6 +1,6 @@
 """Running devices in separate zones, for tests of what a courier loads."""
 
-from dataclasses import replace
+from copy import replace
 from random import Random
 
 from mesh.core.chain import parse_genesis, split_batch, validate_batch

@@ -1,6 +1,6 @@
 """Histories that touch every saved view, and real devices that take checkpoints of them on a virtual clock."""
 
-from dataclasses import replace
+from copy import replace
 
 import trio
 import trio.testing

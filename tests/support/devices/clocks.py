@@ -3,7 +3,7 @@
 import socketserver
 import tempfile
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from threading import Thread
 

@@ -1,7 +1,7 @@
 """The real `tapmesh fiscal` commands against an in-process mock API that starts with an empty account."""
 
 import json
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from email.utils import format_datetime
 from urllib.parse import parse_qsl, urlsplit

@@ -1,6 +1,7 @@
 """An emulated wristband chip that can leave the field during a write."""
 
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 
 from mesh.core.kinds import Role
 from mesh.payments.entries.wristband_record import PACKED_VERSION, key_id

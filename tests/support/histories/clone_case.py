@@ -1,6 +1,6 @@
 """A venue with a cloned wristband and two managers, as logs that devices and ledgers can be built from."""
 
-from dataclasses import replace
+from copy import replace
 
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import parse_genesis, validate_batch

@@ -2,7 +2,7 @@
 
 import random
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.case_decision import CaseAction

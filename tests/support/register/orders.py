@@ -1,6 +1,6 @@
 """Enters orders and refunds at a checkout, and reads back their payments."""
 
-from dataclasses import replace
+from copy import replace
 
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import LineKind, Order, OrderLine

@@ -11,7 +11,7 @@
 """
 
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 
 from gateway.settlement.api.service import build_batch, sign_decision
 from gateway.settlement_api import OfferedBatch

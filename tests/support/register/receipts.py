@@ -1,7 +1,7 @@
 """A bar that issues receipts."""
 
 from contextlib import asynccontextmanager
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trio

@@ -2,7 +2,7 @@
 
 import itertools
 import re
-from dataclasses import replace
+from copy import replace
 from unittest.mock import patch
 
 from babel.messages.extract import extract_from_file

@@ -7,7 +7,8 @@
     assert bar.hears(1, Want(log_id, target, ())) == [SentMessage(1, Missing(log_id, target))]
 """
 
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.chain import EntryBatch, Genesis, encode_batch, parse_genesis, validate_batch

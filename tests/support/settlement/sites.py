@@ -2,7 +2,7 @@
 
 from collections import Counter
 from contextlib import asynccontextmanager
-from dataclasses import replace
+from copy import replace
 from random import Random
 from urllib.parse import parse_qsl
 

@@ -8,7 +8,7 @@ import subprocess
 import sys
 import tarfile
 import zipfile
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trio

@@ -1,6 +1,7 @@
 """The forwarding policy, against an in-memory model of the settlement service."""
 
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from itertools import accumulate
 from random import Random
 

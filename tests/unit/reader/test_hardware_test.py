@@ -5,7 +5,7 @@ import os
 import signal
 import socket
 import time
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from click.testing import CliRunner

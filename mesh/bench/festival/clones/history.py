@@ -8,7 +8,7 @@ import shutil
 from collections import Counter
 from collections.abc import Callable
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 from typing import Final
@@ -35,6 +35,7 @@ from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.shell.identity.signers import LogSigner
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.clock import unix_ms
+from mesh.values import replace
 
 SERVER: Final = "server"
 CARRIER: Final = "carrier"

@@ -5,7 +5,6 @@ two adjustments: sales at a reader and top-ups at a till, or sales at a bar and 
 """
 
 from collections.abc import Collection, Iterator
-from dataclasses import replace
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation, Role
@@ -21,6 +20,7 @@ from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, listed_top_u
 from mesh.payments.views.wristbands.adjustments import second_subject
 from mesh.payments.views.wristbands.gap_search import HistoryGap
 from mesh.payments.views.wristbands.gap_split import CountAs, GapSplit, split_gap, split_returns
+from mesh.values import replace
 
 
 class GapDrafter:

@@ -7,7 +7,6 @@
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
@@ -38,6 +37,7 @@ from mesh.payments.views.wristbands.overview import scan_wristbands
 from mesh.payments.views.wristbands.replacements import replacements
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord
 from mesh.progress import track
+from mesh.values import replace
 
 _ANY_TILL: Final = b""
 

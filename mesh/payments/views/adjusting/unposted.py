@@ -3,11 +3,12 @@
 What the records prove is posted as drafted. Anything else has a :class:`Doubt`, and needs a :class:`Verdict`.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.values import replace
 
 
 class Doubt(StrEnum):

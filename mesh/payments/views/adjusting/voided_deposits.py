@@ -1,7 +1,5 @@
 """Split an unfinished void or refund into its goods, which are the seller's, and its deposits, the organiser's."""
 
-from dataclasses import replace
-
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Operation
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
@@ -10,6 +8,7 @@ from mesh.payments.formats.tap_labels import goods_part
 from mesh.payments.views.missing_taps import ReadEntry
 from mesh.payments.views.wristbands.movements import NEARBY_ENTRIES, find_receipt
 from mesh.payments.views.wristbands.witnesses import Wristbands
+from mesh.values import replace
 
 
 def split_void(cards: Wristbands, read_entry: ReadEntry, void: ManagerAdjustment) -> list[ManagerAdjustment]:

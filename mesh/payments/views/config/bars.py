@@ -14,7 +14,7 @@ was. A placement is only an instruction: money counts at the bar that the regist
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import Final, NamedTuple, TypeGuard
 
@@ -29,6 +29,7 @@ from mesh.limits import ENTRY_BODY_BYTES_MAX, SELLER_TEXT_CHARS_MAX
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.views.config.setting_types import text
+from mesh.values import replace
 
 OPTIONAL_METHODS: Final = (PaymentMethod.CASH, PaymentMethod.CARD, PaymentMethod.VOUCHER)
 """The methods that a bar may refuse. Every bar takes wristbands."""

@@ -14,8 +14,9 @@ called *stranded*. They are kept and reported, and included later if their missi
 import heapq
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
 from enum import Enum
+
+from msgspec import Struct
 
 from mesh.limits import DOCUMENT_CHANGES_MAX, DOCUMENT_OPERATIONS_MAX
 from mesh.payments.entries.automerge_change import Change
@@ -33,8 +34,7 @@ class ExclusionReason(Enum):
     REVOKED = "its author was revoked, and it is after the cutoff"
 
 
-@dataclass(frozen=True, slots=True)
-class CausalClosure:
+class CausalClosure(Struct, frozen=True):
     """The included changes in causal `order`, their `heads`, and the reason for each `stranded` change by hash."""
 
     order: tuple[Change, ...]
@@ -42,8 +42,7 @@ class CausalClosure:
     heads: tuple[bytes, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class _CausalPast:
+class _CausalPast(Struct, frozen=True):
     """The vector clock and the highest operation counter of a set of changes."""
 
     clock: Mapping[bytes, int]

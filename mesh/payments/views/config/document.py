@@ -16,6 +16,8 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from msgspec import Struct
+
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
 from mesh.payments.entries.automerge_change import BadChange, Change, parse_change
@@ -93,8 +95,7 @@ class VenueConfig(OptionalFields, _BaseConfig):
         return self.stated.caps(self.per_tap_cap_minor, caps_all_returns=rules_of(self.rules).caps_all_returns)
 
 
-@dataclass(frozen=True, slots=True)
-class RefusedChange:
+class RefusedChange(Struct, frozen=True):
     """A VENUE_CHANGE entry that is permanently invalid."""
 
     entry_id: bytes
@@ -103,8 +104,7 @@ class RefusedChange:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class StrandedChange:
+class StrandedChange(Struct, frozen=True):
     """An entry whose change is not currently applied. `missing` lists the hashes of its absent dependencies."""
 
     entry_id: bytes

@@ -7,7 +7,7 @@ of comparable products for a regular price.
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from difflib import SequenceMatcher
 from statistics import median_high, median_low
 from typing import Final
@@ -16,6 +16,7 @@ from mesh.core.text import format_count, format_list
 from mesh.payments.entries.catalogue import Catalogue, Product, minutes_in, time_heading
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.lists.bar_names import BarNames
+from mesh.values import replace
 
 _CHANGE_FACTOR: Final = 7
 """Below ten, because a misplaced decimal point often comes with an intended change: 50.00 for 5.00, after 6.50."""

@@ -2,13 +2,13 @@
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import replace
 
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
 from mesh.payments.entries.staff import StaffList, decode_supervisors
 from mesh.payments.views.lists.published import PublishedView
 from mesh.replication.trust import TrustView
+from mesh.values import replace
 
 
 class StaffView(PublishedView[StaffList]):

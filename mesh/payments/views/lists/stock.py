@@ -12,8 +12,9 @@ items leave the stock when they are handed out, and join that of the bar to whic
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
 from typing import NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name
@@ -25,13 +26,13 @@ from mesh.payments.views.config.bars import Bars
 from mesh.payments.views.lists.catalogue import CatalogueView, product_name
 from mesh.payments.views.lists.published import ManagerRecords
 from mesh.replication.trust import TrustView
+from mesh.values import replace
 
 type SalesCounter = Callable[[Callable[[str, str, int], StockKey]], Mapping[StockKey, int]]
 """Returns the net quantities sold, grouped by a function like :meth:`StockPlaces.key`."""
 
 
-@dataclass(frozen=True, slots=True)
-class Supply:
+class Supply(Struct, frozen=True):
     """What a stock's last count found, if it has one, plus the deliveries since."""
 
     quantity: int = 0
@@ -234,8 +235,7 @@ def shortfalls(delivered: int, quantities: Sequence[int]) -> list[int]:
     return missing
 
 
-@dataclass(frozen=True, slots=True)
-class StockLevel:
+class StockLevel(Struct, frozen=True):
     """The locally known stock of one product at one bar."""
 
     delivered: int

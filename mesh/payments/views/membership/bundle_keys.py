@@ -10,7 +10,8 @@ So if two managers rotate concurrently and only one knows of a revocation, all d
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from mesh.core.bundle_key import KeyName, decode_sealed_keys, may_hold_bundle_key
 from mesh.core.certificate import DeviceCertificate
@@ -19,8 +20,7 @@ from mesh.errors import PeerError
 from mesh.replication.trust import TrustView
 
 
-@dataclass(frozen=True, slots=True)
-class _EntryRef:
+class _EntryRef(Struct, frozen=True):
     log_id: bytes
     seq: int
     entry_id: bytes

@@ -3,8 +3,9 @@
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind
@@ -23,6 +24,7 @@ from mesh.payments.entries.backend import (
 )
 from mesh.payments.views.lists.published import ManagerRecords
 from mesh.replication.trust import TrustView
+from mesh.values import replace
 
 BACKENDS_PER_DEVICE_MAX: Final = 32
 LOGS_PER_BACKEND_MAX: Final = 10_000
@@ -44,8 +46,7 @@ class _Row(NamedTuple):
 _ROW: Final = RowFormat(_Row, ("epoch", "log_id", "seq", "entry_id", "time_ms", "body", "heads"))
 
 
-@dataclass(frozen=True, slots=True)
-class ProgressReport:
+class ProgressReport(Struct, frozen=True):
     serial: int
     log_id: bytes
     tag: bytes

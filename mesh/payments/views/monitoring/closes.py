@@ -3,8 +3,9 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
@@ -39,8 +40,7 @@ _DEFINITIONS: Final[dict[Kind, EntryDefinition[Any]]] = {
 NIGHT_KINDS: Final = frozenset(_DEFINITIONS) - {Kind.END}
 
 
-@dataclass(frozen=True, slots=True)
-class Signed[Body]:
+class Signed[Body](Struct, frozen=True):
     """A valid entry with its decoded body."""
 
     log_id: bytes

@@ -4,8 +4,9 @@ Phones sign nothing, so this only helps operators to locate missing money. It ne
 """
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
 from typing import Final
+
+from msgspec import Struct, field
 
 from mesh.core.row_format import RowFormat
 from mesh.core.tables import Table, Tables
@@ -17,8 +18,7 @@ PICKUPS_PER_LOG_MAX: Final = 32
 """The newest pickups kept for each phone and log. They span over two hours of a phone that stays at a bar."""
 
 
-@dataclass(frozen=True, slots=True)
-class PhoneInTransit:
+class PhoneInTransit(Struct, frozen=True):
     """A phone, and the (log id, last seq) of each log of which it carries unsettled entries."""
 
     phone: bytes
@@ -27,8 +27,7 @@ class PhoneInTransit:
     logs: tuple[tuple[bytes, int], ...]
 
 
-@dataclass(slots=True)
-class _Phone:
+class _Phone(Struct):
     latest_ms: int = 0
     logs: dict[bytes, dict[int, int]] = field(default_factory=dict)
     """The earliest pickup time by log id and last seq."""

@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
 from typing import Final, NamedTuple
+
+from msgspec import Struct, field
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
@@ -27,8 +28,7 @@ class ReportedContact(NamedTuple):
     type: ContactType
 
 
-@dataclass(frozen=True, slots=True)
-class LogHeartbeats:
+class LogHeartbeats(Struct, frozen=True):
     """The heartbeats of one process."""
 
     log_id: bytes
@@ -62,8 +62,7 @@ class LogHeartbeats:
         return self.signed_ms - 1000 * self.newest.skew_s
 
 
-@dataclass(slots=True)
-class _Log:
+class _Log(Struct):
     newest: tuple[int, bytes, int, bytes] = (-1, b"", 0, b"")
     """The seq, id, timestamp and body."""
     contacts: dict[bytes, tuple[int, int]] = field(default_factory=dict)

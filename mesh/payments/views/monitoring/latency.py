@@ -7,7 +7,8 @@ Entries are deduplicated by id. Trust is checked at query time: pass `TrustView.
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
+
+from msgspec import Struct, field
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
@@ -23,16 +24,14 @@ type IsTrusted = Callable[[bytes, int, bytes], bool]
 """A predicate on an entry's log id, seq and id."""
 
 
-@dataclass(frozen=True, slots=True)
-class _LatencyEntry:
+class _LatencyEntry(Struct, frozen=True):
     log_id: bytes
     seq: int
     device: DeviceCertificate
     body: LatencyBody
 
 
-@dataclass(frozen=True, slots=True)
-class ReaderLatency:
+class ReaderLatency(Struct, frozen=True):
     device: DeviceCertificate
     latency: LatencyStats
 
@@ -74,8 +73,7 @@ class LatencyView:
                 yield entry
 
 
-@dataclass(slots=True)
-class _LogDurations:
+class _LogDurations(Struct):
     bins: dict[int, int] = field(default_factory=dict)
     folded: list[list[int]] = field(default_factory=list)
     """The disjoint ranges of seqs that `bins` covers, as [first, last] in ascending order."""

@@ -10,8 +10,9 @@
 
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation
@@ -30,16 +31,14 @@ _DRAWER_RECORDS: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Subtotal:
+class Subtotal(Struct, frozen=True):
     """The number and total amount of records of one type."""
 
     count: int
     amount_minor: int
 
 
-@dataclass(frozen=True, slots=True)
-class MoneyAtRisk:
+class MoneyAtRisk(Struct, frozen=True):
     """The money records that would be lost with a range of one device's entries."""
 
     entries: int = 0

@@ -9,7 +9,8 @@ running. Without an overlap, a disk was merely lost.
 """
 
 from collections.abc import Container, Iterable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
@@ -18,8 +19,7 @@ from mesh.core.tables import Table, Tables
 from mesh.payments.entries.fields import TIME_MS
 
 
-@dataclass(frozen=True, slots=True)
-class OpenBar:
+class OpenBar(Struct, frozen=True):
     """A selling device that has not shut down. `runs_twice` means that a clone of it has run concurrently."""
 
     device: DeviceCertificate
@@ -28,8 +28,7 @@ class OpenBar:
     runs_twice: bool
 
 
-@dataclass(slots=True)
-class _Log:
+class _Log(Struct):
     genesis: Genesis
     first_ms: int
     last_ms: int

@@ -7,7 +7,8 @@ loss. A restart of the reader supersedes its END entries.
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Genesis, KnownHead
@@ -16,8 +17,7 @@ from mesh.errors import PeerError
 from mesh.payments.entries.end import EndBody, UnfinishedTap, decode_end
 
 
-@dataclass(frozen=True, slots=True)
-class StoppedReader:
+class StoppedReader(Struct, frozen=True):
     """A reader that shut down cleanly and has not restarted. `money` is the final head of its money log, if any."""
 
     device: DeviceCertificate

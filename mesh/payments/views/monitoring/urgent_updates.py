@@ -6,9 +6,10 @@ An update's id depends only on the fact, so devices agree on it even if they lea
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
@@ -53,8 +54,7 @@ class UpdateType(StrEnum):
     SETTINGS = "settings"
 
 
-@dataclass(frozen=True, slots=True)
-class UrgentUpdate:
+class UrgentUpdate(Struct, frozen=True):
     id: int
     type: UpdateType
     entries: tuple[tuple[bytes, int], ...]

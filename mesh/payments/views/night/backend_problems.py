@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from typing import Final
 
 from mesh.payments.entries.health import FaultCode
@@ -16,6 +15,7 @@ from mesh.payments.views.night.backend_status import (
 )
 from mesh.payments.views.night.report import NightReport, Problem, Severity
 from mesh.payments.views.night.wording import Wording
+from mesh.values import replace
 
 BEHIND: Final = "backend_behind"
 UNATTENDED: Final = "backend_unattended"

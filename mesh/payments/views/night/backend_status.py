@@ -1,8 +1,9 @@
 """A backend's row in the night report, and its wording."""
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.text import format_count
 from mesh.payments.entries.backend import Content, RejectedEvent
@@ -29,8 +30,7 @@ class BackendState(StrEnum):
     UNKNOWN = "unknown"
 
 
-@dataclass(frozen=True, slots=True)
-class BackendStatus:
+class BackendStatus(Struct, frozen=True):
     id: str
     name: str
     state: BackendState

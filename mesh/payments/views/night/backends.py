@@ -2,10 +2,11 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
 from functools import reduce
 from operator import or_
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane, Role
@@ -29,6 +30,7 @@ from mesh.payments.views.night.presence import PresenceSection
 from mesh.payments.views.night.presence_problems import STALE_CODES
 from mesh.payments.views.night.report import Problem
 from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS
+from mesh.values import replace
 
 GRACE_MS: Final = 3 * 60_000
 """The time for a sale to reach a gateway and its backend, and for the report to come back."""
@@ -39,8 +41,7 @@ _READ_ENTRIES_PER_LOG_MIN: Final = 8
 """Unconfirmed entries beyond these limits are counted without being read."""
 
 
-@dataclass(frozen=True, slots=True)
-class Deliverer:
+class Deliverer(Struct, frozen=True):
     """A device that delivers to a backend, or used to. Times are by the observer's clock."""
 
     name: str
@@ -77,8 +78,7 @@ class Deliverer:
         return all(self.progress.heads.get(tag, 0) >= seq for tag, seq in other.progress.heads.items())
 
 
-@dataclass(frozen=True, slots=True)
-class _Gap:
+class _Gap(Struct, frozen=True):
     """The unconfirmed end of one log."""
 
     log_tag: bytes

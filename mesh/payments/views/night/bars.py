@@ -1,8 +1,9 @@
 """Describe each selling device of a night for the operator: its state, the problem, and the next step."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.kinds import Role
 from mesh.payments.remedies import Revoke, advise
@@ -13,12 +14,12 @@ from mesh.payments.views.night.remedies import LOAD_REVOKED, Remedies, at_office
 from mesh.payments.views.night.report import DeviceMoney, Presence, Problem, SellingDevice, Severity
 from mesh.payments.views.night.terms import DeviceState
 from mesh.payments.views.night.wording import Wording
+from mesh.values import replace
 
 SETTLE: Final = "Keep a gateway running, and check its connection to the settlement service."
 
 
-@dataclass(frozen=True, slots=True)
-class BarDescription:
+class BarDescription(Struct, frozen=True):
     """One device's row and problem in the report of night `night`."""
 
     night: int

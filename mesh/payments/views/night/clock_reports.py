@@ -7,10 +7,11 @@ latest reading of every clock that the device has met, so the last one of a run 
 
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
 from functools import cache
 from statistics import median_high
 from typing import Final
+
+from msgspec import Struct, field
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Role
@@ -27,8 +28,7 @@ _PEERS: Final = bytes(KEY_ID_BYTES)
 """The party for a heartbeat that has only a skew."""
 
 
-@dataclass(slots=True)
-class _Run:
+class _Run(Struct):
     first_ms: int
     last_ms: int
     offsets_ms: dict[bytes, int] = field(default_factory=dict)

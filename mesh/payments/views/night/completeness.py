@@ -1,7 +1,6 @@
 """Decide whether a night is complete: nothing that a selling device recorded in it is missing or unsettled."""
 
 from collections.abc import Container, Mapping, Sequence
-from dataclasses import replace
 
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.views.night.division import DeviceNight, DeviceProgress, Night, NightProgress
@@ -9,6 +8,7 @@ from mesh.payments.views.night.holdings import LogExtents, has_ledger
 from mesh.payments.views.night.inferred import measure_inferred_nights
 from mesh.payments.views.night.nights import current_night
 from mesh.payments.views.night.terms import DeviceState
+from mesh.values import replace
 
 
 def measure_nights(

@@ -1,8 +1,9 @@
 """Nights and their progress as plain data (docs/spec/night.md)."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.limits import ENTRY_SEQ_MAX
@@ -16,8 +17,7 @@ OPEN_STATES: Final = frozenset(
 """The states of a device whose close is awaited."""
 
 
-@dataclass(frozen=True, slots=True)
-class Close:
+class Close(Struct, frozen=True):
     """A statement that a device's money logs ended at `heads`, a seq by log id, when it finished a night."""
 
     night: int
@@ -32,16 +32,14 @@ class Close:
         return log_id in self.heads or log_id in self.seen
 
 
-@dataclass(frozen=True, slots=True)
-class WriteOff:
+class WriteOff(Struct, frozen=True):
     """A manager's decision not to wait for a device."""
 
     is_for_good: bool
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class DeviceNight:
+class DeviceNight(Struct, frozen=True):
     """One selling device's part of one night."""
 
     device: DeviceCertificate
@@ -74,8 +72,7 @@ class DeviceNight:
         return [b"", *(log_id for log_id in self.spans if log_id in named)][-1]
 
 
-@dataclass(frozen=True, slots=True)
-class Night:
+class Night(Struct, frozen=True):
     number: int
     devices: tuple[DeviceNight, ...]
     is_ended: bool
@@ -100,8 +97,7 @@ class Night:
         return NightEndBody(self.number, tuple(rows))
 
 
-@dataclass(frozen=True, slots=True)
-class DeviceProgress:
+class DeviceProgress(Struct, frozen=True):
     part: DeviceNight
     state: DeviceState
     missing_entries: int
@@ -121,8 +117,7 @@ class DeviceProgress:
         return not (self.state in OPEN_STATES or self.is_lacking or self.unsettled_entries)
 
 
-@dataclass(frozen=True, slots=True)
-class NightProgress:
+class NightProgress(Struct, frozen=True):
     night: Night
     devices: tuple[DeviceProgress, ...]
     unsettled_decisions: int = 0

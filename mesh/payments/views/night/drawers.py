@@ -2,7 +2,6 @@
 
 from collections.abc import Container, Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
-from dataclasses import replace
 from itertools import chain, dropwhile
 from typing import Final, NamedTuple
 
@@ -21,6 +20,7 @@ from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.sales.running_totals import Run, Totals
 from mesh.payments.views.unfinished_top_ups import LogPosition, kept_top_ups
+from mesh.values import replace
 
 LISTED_MAX: Final = 5
 """The most drawers that get a problem of their own, for each kind of problem. The others share one."""

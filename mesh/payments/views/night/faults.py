@@ -2,8 +2,9 @@
 
 import shlex
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from typing import Final, Protocol
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Lane
@@ -35,8 +36,7 @@ class StoredHoldings(Holdings, Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
-class LocalState:
+class LocalState(Struct, frozen=True):
     """What the observer knows besides its entries and its program's status. An archive has none of it."""
 
     quotas: Sequence[Usage] = ()

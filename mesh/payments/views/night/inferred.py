@@ -9,8 +9,9 @@ NIGHT_END entry, names a log that the device opened after it. A night is the ear
 
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import count
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Lane
@@ -31,8 +32,7 @@ from mesh.payments.views.night.holdings import LogExtents, has_ledger
 from mesh.payments.views.night.terms import DeviceState
 
 
-@dataclass(frozen=True, slots=True)
-class InferredPart:
+class InferredPart(Struct, frozen=True):
     """One selling device's part of one night."""
 
     device: DeviceCertificate

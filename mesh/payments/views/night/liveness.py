@@ -9,9 +9,10 @@ Timestamps are converted to the observer's clock. Those that are still implausib
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
 from statistics import median_low
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
@@ -40,8 +41,7 @@ class _Sign(NamedTuple):
     witness: DeviceCertificate | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class DeviceLiveness:
+class DeviceLiveness(Struct, frozen=True):
     is_active: bool
     heard_ms: int | None
     """None if it was never heard. If no time is plausible, this is what its own clock claims."""

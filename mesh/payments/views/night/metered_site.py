@@ -9,8 +9,9 @@ device that has since reached the ledger without being heard here has moved, wha
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
@@ -24,8 +25,7 @@ _NEVER_METERED: Final = frozenset({Role.SETTLEMENT, Role.MANAGER})
 """The ledger has every entry. An office must be able to decide about every register, or no event could be finished."""
 
 
-@dataclass(frozen=True, slots=True)
-class Viewpoint:
+class Viewpoint(Struct, frozen=True):
     """What a device knows at first hand, besides its views."""
 
     device: DeviceCertificate

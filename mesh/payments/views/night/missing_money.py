@@ -10,8 +10,9 @@ so it is reported apart from these, and holds no night open.
 
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
 from typing import Final, NamedTuple
+
+from msgspec import Struct, field
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
@@ -30,8 +31,7 @@ _EARLIER_GAPS_MAX: Final = 1000
 """The number of wristbands with gaps that the reports of releases up to 0.2b examined."""
 
 
-@dataclass(slots=True)
-class MissingMoney:
+class MissingMoney(Struct):
     """The evidence about one device."""
 
     debits_minor: int = 0

@@ -6,8 +6,9 @@ losses depend on a wristband's whole history, so they are always those of the ev
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
 from operator import attrgetter
+
+from msgspec import Struct
 
 from mesh.core.kinds import SELLING, Role
 from mesh.limits import ENTRY_SEQ_MAX
@@ -46,10 +47,10 @@ from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from mesh.payments.views.sales.running_totals import Totals, add_up
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, LossReason
 from mesh.payments.views.wristbands.risk import assess_event
+from mesh.values import replace
 
 
-@dataclass(frozen=True, slots=True)
-class MoneySection:
+class MoneySection(Struct, frozen=True):
     devices: Mapping[int, DeviceMoney]
     """By serial, for every selling device."""
     places: MoneyPlaces
@@ -63,8 +64,7 @@ class MoneySection:
     adjusted: AdjustedTotals
 
 
-@dataclass(frozen=True, slots=True)
-class _Amounts:
+class _Amounts(Struct, frozen=True):
     """The additive amounts of the event or of one night."""
 
     stored: Sequence[LogTotals]

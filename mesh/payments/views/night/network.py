@@ -1,7 +1,8 @@
 """Which devices reach each other, the ledger and phones, as far as one observer knows (docs/spec/updates.md)."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from mesh.core.kinds import Role
 from mesh.payments.entries.confirmation import access_point_id
@@ -12,8 +13,7 @@ from mesh.payments.views.night.liveness import Liveness
 from mesh.payments.views.night.undelivered import find_gateways, is_in_service
 
 
-@dataclass(frozen=True, slots=True)
-class Observer:
+class Observer(Struct, frozen=True):
     """A device's first-hand knowledge, which overrides heartbeats."""
 
     serial: int
@@ -22,8 +22,7 @@ class Observer:
     reaches_ledger: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Network:
+class Network(Struct, frozen=True):
     """The devices in service, by serial. Times are on the observer's clock."""
 
     observer: Observer

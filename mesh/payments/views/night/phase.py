@@ -3,7 +3,6 @@
 None of this affects whether the night is complete (docs/spec/night.md).
 """
 
-from dataclasses import replace
 from enum import Enum, auto
 from typing import Final
 
@@ -15,6 +14,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import CLOCK_SKEW_MS_MAX, PresenceSection
 from mesh.payments.views.night.report import Presence
 from mesh.payments.views.night.terms import DeviceState
+from mesh.values import replace
 
 SETTLING_MS: Final = 60_000
 """The time allowed for the ledger's acknowledgement of a close that has arrived."""

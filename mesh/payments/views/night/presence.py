@@ -2,9 +2,10 @@
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
 from itertools import permutations
 from typing import Any, Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
@@ -21,6 +22,7 @@ from mesh.payments.views.night.network import Network, Observer, survey_network
 from mesh.payments.views.night.power_cuts import find_dark_devices
 from mesh.payments.views.night.report import Contact, Courier, Gateway, Link, Presence, TapLatency
 from mesh.payments.views.night.undelivered import listed_zones, locate_devices
+from mesh.values import replace
 
 type LiveStatus = Mapping[str, Any]
 """The status document of a running program (docs/spec/status.md)."""
@@ -29,8 +31,7 @@ _VISIT_MS: Final = 60_000
 """A peer's report from this soon after a phone's visit probably came with that phone, which is the real contact."""
 
 
-@dataclass(frozen=True, slots=True)
-class PresenceSection:
+class PresenceSection(Struct, frozen=True):
     devices: Mapping[int, Presence]
     """Every known device, by serial."""
     gateways: tuple[Gateway, ...]
@@ -50,8 +51,7 @@ class PresenceSection:
     """The serials of the devices that the observer cannot judge, because its site is metered."""
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class _Visit:
+class _Visit(Struct, frozen=True, order=True):
     time_ms: int
     phone: bytes
     serial: int

@@ -2,9 +2,10 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
@@ -23,14 +24,12 @@ class WaitReason(StrEnum):
     NOT_SETTLED = "not_settled"
 
 
-@dataclass(frozen=True, slots=True)
-class AwaitedDevice:
+class AwaitedDevice(Struct, frozen=True):
     device: DeviceCertificate
     reason: WaitReason
 
 
-@dataclass(frozen=True, slots=True)
-class Finality:
+class Finality(Struct, frozen=True):
     """Whether a report of the whole event is final. It is provisional without `awaited` if no bar is known."""
 
     is_provisional: bool

@@ -5,8 +5,9 @@ The running totals (:mod:`.views.sales.running_totals`) are used wherever they a
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import Kind
@@ -33,8 +34,7 @@ class LogTotals(NamedTuple):
     """The part of `unsettled` that a phone has picked up."""
 
 
-@dataclass(frozen=True, slots=True)
-class MoneyLog:
+class MoneyLog(Struct, frozen=True):
     """A money log's runs, which all have totals and belong to one night each, and their sums."""
 
     log_id: bytes

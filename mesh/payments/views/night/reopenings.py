@@ -5,13 +5,13 @@ second case any other bar may be selling unseen. So each of them has to confirm 
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
 from typing import Final
 
 from mesh.payments.entries.night import PREFIX_BYTES, NightEndBody, RosterRow, serial_suffix
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.views.night.division import DeviceNight, Night
 from mesh.payments.views.night.record import DeviceRecord
+from mesh.values import replace
 
 REOPENINGS_MAX: Final = 256
 """This many log ids fit into any CLOSE entry."""

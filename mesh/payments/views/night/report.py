@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
+from msgspec import Struct
+
 from mesh.payments.views.giveaways.view import GiveawayTotal
 from mesh.payments.views.night.backend_status import BackendStatus
 from mesh.payments.views.night.terms import DeviceState, ScopeKind
@@ -23,8 +25,7 @@ class Severity(StrEnum):
     """Someone has to look at this, but no entry is missing."""
 
 
-@dataclass(frozen=True, slots=True)
-class Problem:
+class Problem(Struct, frozen=True):
     code: str
     """A stable identifier for programs, such as "silent" or "drawer_difference"."""
     severity: Severity
@@ -39,8 +40,7 @@ class Problem:
     """Identifies the device if the problem can outlast it, because its replacement has the same name."""
 
 
-@dataclass(frozen=True, slots=True)
-class Contact:
+class Contact(Struct, frozen=True):
     """The last time that another device or a courier's phone reached a device."""
 
     name: str
@@ -48,8 +48,7 @@ class Contact:
     time_ms: int
 
 
-@dataclass(frozen=True, slots=True)
-class Presence:
+class Presence(Struct, frozen=True):
     """The evidence that a device is running."""
 
     is_active: bool = False
@@ -93,8 +92,7 @@ class DeviceMoney:
     """As in `NightFigures`."""
 
 
-@dataclass(frozen=True, slots=True)
-class SellingDevice:
+class SellingDevice(Struct, frozen=True):
     name: str
     serial: str
     state: DeviceState
@@ -157,8 +155,7 @@ class Gateway:
         return self.unforwarded_entries if self.presence.is_active else None
 
 
-@dataclass(frozen=True, slots=True)
-class Link:
+class Link(Struct, frozen=True):
     """A connection between two devices, by their serial numbers."""
 
     first: str
@@ -168,8 +165,7 @@ class Link:
     reported_ms: int
 
 
-@dataclass(frozen=True, slots=True)
-class Courier:
+class Courier(Struct, frozen=True):
     """A staff phone or a courier device."""
 
     name: str
@@ -205,8 +201,7 @@ class MoneyPlaces:
     """The credits that each of the four places deducts."""
 
 
-@dataclass(frozen=True, slots=True)
-class EventTotals:
+class EventTotals(Struct, frozen=True):
     """The event's amounts at risk and lost, and the others that reconcile `MoneyPlaces` with the top-ups.
 
     Only the two amounts of sales are limited to the report's scope.
@@ -244,8 +239,7 @@ class AdjustedTotals:
     """The allowances that were accepted, less those voided. `sales_minor` deducts them."""
 
 
-@dataclass(frozen=True, slots=True)
-class Drawer:
+class Drawer(Struct, frozen=True):
     """One shift of a register's cash drawer. The last three fields are None until it is counted."""
 
     device: str
@@ -262,8 +256,7 @@ class Drawer:
         return self.expected_minor < 0
 
 
-@dataclass(frozen=True, slots=True)
-class Loss:
+class Loss(Struct, frozen=True):
     """An amount that the venue bears, or that waits in suspense."""
 
     account: str
@@ -276,8 +269,7 @@ class Loss:
     device: str | None
 
 
-@dataclass(frozen=True, slots=True)
-class CaseTap:
+class CaseTap(Struct, frozen=True):
     device: str
     time_ms: int
     operation: str
@@ -285,8 +277,7 @@ class CaseTap:
     is_top_up_void: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Case:
+class Case(Struct, frozen=True):
     """A double spend, as `tapmesh cases list` shows it."""
 
     id: str
@@ -304,8 +295,7 @@ class Case:
         return Risk(self.at_risk_minor, self.lost_minor)
 
 
-@dataclass(frozen=True, slots=True)
-class PendingUpdate:
+class PendingUpdate(Struct, frozen=True):
     type: str
     """One of "block", "revocation", "fork", "decision", "reissue" and "ticket"."""
     wristband: str | None
@@ -314,8 +304,7 @@ class PendingUpdate:
     """True if no open bar of the zone is known to have it."""
 
 
-@dataclass(frozen=True, slots=True)
-class ZoneBacklog:
+class ZoneBacklog(Struct, frozen=True):
     """The urgent updates that the open `bars` of a zone are not known to have (docs/spec/updates.md)."""
 
     zone: str | None
@@ -323,8 +312,7 @@ class ZoneBacklog:
     updates: tuple[PendingUpdate, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class CourierStop:
+class CourierStop(Struct, frozen=True):
     """A place that is cut off or lacks an update (docs/spec/updates.md)."""
 
     zone: str
@@ -340,8 +328,7 @@ class CourierStop:
     """The most that the copies of one wristband can spend there; None unless it is cut off."""
 
 
-@dataclass(frozen=True, slots=True)
-class TapLatency:
+class TapLatency(Struct, frozen=True):
     """The duration of approved taps at all readers."""
 
     taps: int
@@ -353,8 +340,7 @@ class TapLatency:
     """The reader with the highest p99."""
 
 
-@dataclass(frozen=True, slots=True)
-class Observer:
+class Observer(Struct, frozen=True):
     """The device whose entries the report is based on."""
 
     name: str
@@ -366,8 +352,7 @@ class Observer:
     """True if a problem says that it has no recent updates, so that the report may be out of date."""
 
 
-@dataclass(frozen=True, slots=True)
-class EarlierNight:
+class EarlierNight(Struct, frozen=True):
     night: int
     is_complete: bool
 
@@ -388,8 +373,7 @@ class NightFigures:
         return self.sales_minor + self.credits_minor
 
 
-@dataclass(frozen=True, slots=True)
-class NightReport:
+class NightReport(Struct, frozen=True):
     venue: str
     currency: str
     exponent: int

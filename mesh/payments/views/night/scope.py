@@ -3,8 +3,9 @@
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from typing import Final, Literal
+
+from msgspec import Struct
 
 from mesh.errors import LocalError
 from mesh.payments.views.device_views import DeviceViews
@@ -61,8 +62,7 @@ class NightIndex:
         return [first_seq - 1 for first_seq in self._first_seqs.get(log_id, [])[1:]]
 
 
-@dataclass(frozen=True, slots=True)
-class Scope:
+class Scope(Struct, frozen=True):
     """The whole event, unless `night` has a number. :func:`find_scope` returns one."""
 
     kind: ScopeKind = ScopeKind.EVENT

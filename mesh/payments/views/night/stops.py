@@ -6,8 +6,9 @@ cut off without an access point is none, because a courier could do nothing for 
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.payments.views.device_views import DeviceViews
@@ -29,8 +30,7 @@ class Reason(StrEnum):
     WAITING = "waiting"
 
 
-@dataclass(frozen=True, slots=True)
-class Stop:
+class Stop(Struct, frozen=True):
     """A place that is cut off or lacks an update. Times are on the observer's clock."""
 
     zone: str

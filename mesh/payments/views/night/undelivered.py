@@ -9,7 +9,8 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
@@ -22,8 +23,7 @@ from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.nights import current_night, find_nights
 
 
-@dataclass(frozen=True, slots=True)
-class UndeliveredUpdate:
+class UndeliveredUpdate(Struct, frozen=True):
     update: UrgentUpdate
     bars: tuple[DeviceCertificate, ...]
     """The open bars that are not known to have it, by name."""

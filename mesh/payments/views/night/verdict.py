@@ -2,8 +2,9 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.text import format_count
 from mesh.payments.remedies import EndEvent, Enrol, Publish, advise
@@ -21,8 +22,7 @@ _NAMES_MAX: Final = 3
 _OUT_OF_SERVICE: Final = (DeviceState.RETIRED, DeviceState.REVOKED, DeviceState.WRITTEN_OFF)
 
 
-@dataclass(frozen=True, slots=True)
-class Verdict:
+class Verdict(Struct, frozen=True):
     """`later` has the corrections, if the report is about the whole event."""
 
     progress: NightProgress

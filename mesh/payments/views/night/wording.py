@@ -1,16 +1,16 @@
 """The formats of amounts and times in the night report's sentences."""
 
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.payments.formats.currency import Currency
 
 _RECENT_MS: Final = 12 * 3600 * 1000
 
 
-@dataclass(frozen=True, slots=True)
-class Wording:
+class Wording(Struct, frozen=True):
     currency: Currency
     now_ms: int
 

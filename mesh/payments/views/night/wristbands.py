@@ -1,9 +1,10 @@
 """The balances, losses and gaps of all wristbands, by the rules that the ledger applies."""
 
 from collections import Counter, defaultdict
-from dataclasses import dataclass, field
 from functools import cache, partial
 from typing import NamedTuple
+
+from msgspec import Struct, field
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.errors import StorageError
@@ -33,8 +34,7 @@ class AttributedLoss(NamedTuple):
     devices: tuple[DeviceCertificate, ...]
 
 
-@dataclass(slots=True)
-class WristbandFindings:
+class WristbandFindings(Struct):
     balance_minor: int
     """The sum of the positive balances, which the venue owes to its guests."""
     with_gaps: list[bytes]

@@ -8,10 +8,12 @@ A business day groups the postings of one shift (:mod:`.views.sales`), so the re
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, fields
 from itertools import groupby
 from operator import attrgetter
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.chain import Fields
 from mesh.core.entry import Entry
@@ -24,6 +26,7 @@ from mesh.payments.entries.till import NO_FLOAT, NOT_COUNTED, ClosingTotals, Til
 from mesh.payments.views.sales.journal import Journal, JournalRecord, fields_of, post_shifts
 from mesh.payments.views.sales.postings import LINE_KINDS, Posting, SalesAccount
 from mesh.payments.views.sales.totals import SalesTotal, Tally, sum_lines, tally
+from mesh.values import replace
 
 _VALIDATORS: Final[Mapping[int, Callable[[bytes], object]]] = {Kind.SALE: decode_sale, Kind.TAP: decode_tap}
 # Looking up an enum member is slow, and reports would do so for every posting of an event.
@@ -31,24 +34,21 @@ _DEPOSITS_CHARGED, _DEPOSITS_RETURNED = SalesAccount.DEPOSITS_CHARGED, SalesAcco
 _TIPS = SalesAccount.TIPS
 
 
-@dataclass(slots=True)
-class VatTotal:
+class VatTotal(Struct):
     """The turnover at one VAT rate. `net_minor` is None if the venue does not state VAT."""
 
     gross_minor: int = 0
     net_minor: int | None = None
 
 
-@dataclass(slots=True)
-class PaymentTotal:
+class PaymentTotal(Struct):
     """The amounts received and refunded with one payment method, both positive."""
 
     in_minor: int = 0
     back_minor: int = 0
 
 
-@dataclass(slots=True)
-class DiscountTotal:
+class DiscountTotal(Struct):
     """The number of items discounted for one reason, and the sum of the discounts."""
 
     quantity: int = 0

@@ -1,10 +1,10 @@
 """The part of a business day that falls in one night. A day spans several nights if its drawer was not counted."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from mesh.payments.views.register.day import BusinessDay, DrawerTotals, add_records, day_after
 from mesh.payments.views.sales.journal import JournalRecord
+from mesh.values import replace
 
 
 def part_in_night(

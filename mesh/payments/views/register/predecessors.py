@@ -9,7 +9,8 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis
@@ -22,8 +23,7 @@ from mesh.payments.entries.till import TILL
 from mesh.payments.views.sales.log_order import RegisterLog
 
 
-@dataclass(frozen=True, slots=True)
-class PerpetualTotals:
+class PerpetualTotals(Struct, frozen=True):
     """The sum of receipts, and the sum of their absolute amounts."""
 
     total_minor: int = 0

@@ -4,9 +4,10 @@ The figures group the same postings as the Z reports (:mod:`mesh.payments.views.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
@@ -32,8 +33,7 @@ type ProductNameLookup = Callable[[bytes, int], str]
 """Maps a price list digest and a product number to the product's name, or to "" if it is unknown."""
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class SalesGroup:
+class SalesGroup(Struct, frozen=True, order=True):
     """The key by which order lines are grouped."""
 
     hour: str

@@ -5,8 +5,9 @@ same voucher. Both sales then remain valid, and :meth:`VouchersView.used_twice` 
 """
 
 from collections import defaultdict
-from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
+
+from msgspec import Struct, field
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind
@@ -32,8 +33,7 @@ class Redemption(NamedTuple):
     amount_minor: int
 
 
-@dataclass(slots=True)
-class _VoucherTender:
+class _VoucherTender(Struct):
     use: Redemption
     about: bytes
     entries: set[tuple[bytes, int, bytes]] = field(default_factory=set)

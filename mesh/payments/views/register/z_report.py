@@ -2,8 +2,9 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.text import printable
 from mesh.messages import Number, _
@@ -16,6 +17,7 @@ from mesh.payments.views.register.day import BusinessDay, CashierTotal, VatTotal
 from mesh.payments.views.register.predecessors import PerpetualTotals
 from mesh.payments.views.register.sales import amount_cells
 from mesh.payments.views.sales.totals import SalesTotal
+from mesh.values import replace
 
 WIDTH: Final = 48
 LABEL_WIDTH: Final = 20
@@ -36,8 +38,7 @@ CREDIT_LABELS: Final[Mapping[CreditReason, str]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class ReportHeading:
+class ReportHeading(Struct, frozen=True):
     """The register's name and history, and formatters for times and cashiers."""
 
     register: str
@@ -51,8 +52,7 @@ class ReportHeading:
     """The totals of earlier registers with this name, which the perpetual totals include; None for the first."""
 
 
-@dataclass(frozen=True, slots=True)
-class ReportRow:
+class ReportRow(Struct, frozen=True):
     """A translated row before layout. `label` includes its indentation, and `remark` follows the cells."""
 
     label: str
@@ -95,8 +95,7 @@ def z_report_sections(
     return list(filter(None, map(list, sections)))
 
 
-@dataclass(frozen=True, slots=True)
-class _Sections:
+class _Sections(Struct, frozen=True):
     """The sections of a report. One that has nothing to show yields no rows."""
 
     day: BusinessDay

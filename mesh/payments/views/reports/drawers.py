@@ -6,8 +6,9 @@ counts just her float of 100.00. Her Z report has no difference, but her shift i
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
+
+from msgspec import Struct, field
 
 from mesh.core.chain import Fields
 from mesh.core.kinds import Kind, Role
@@ -49,8 +50,7 @@ class KeptCash(NamedTuple):
     amount_minor: int
 
 
-@dataclass(frozen=True, slots=True)
-class Drawers:
+class Drawers(Struct, frozen=True):
     shifts: Sequence[DrawerShift] = ()
     kept: Mapping[ShiftKey, Sequence[KeptCash]] = field(default_factory=dict)
     adjusted_minor: Mapping[ShiftKey, int] = field(default_factory=dict)

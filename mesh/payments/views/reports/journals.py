@@ -5,8 +5,9 @@ Every complete replica gives the same report. Missing and invalid entries are co
 
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from functools import partial
+
+from msgspec import Struct, field
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Fields, Genesis
@@ -43,8 +44,7 @@ class UnknownRegister(LocalError):
     """No register of that name is known here."""
 
 
-@dataclass(frozen=True, slots=True)
-class ReportedDay:
+class ReportedDay(Struct, frozen=True):
     """A business day with its computed totals, its signed totals (None while it is open) and its receipt lines."""
 
     day: BusinessDay
@@ -56,8 +56,7 @@ class ReportedDay:
     """True if `day` and `lines` leave out the entries of other nights."""
 
 
-@dataclass(frozen=True, slots=True)
-class RegisterJournal:
+class RegisterJournal(Struct, frozen=True):
     """A register's business days, oldest first."""
 
     register: DeviceCertificate
@@ -83,8 +82,7 @@ class RegisterJournal:
             yield f"Z {z} was made after a restore and lacks some earlier transactions. These figures include them."
 
 
-@dataclass(frozen=True, slots=True)
-class RegisterJournals:
+class RegisterJournals(Struct, frozen=True):
     """Journals with the context needed to display them."""
 
     journals: tuple[RegisterJournal, ...]
@@ -93,8 +91,7 @@ class RegisterJournals:
     """The names of current and former cashiers by number."""
 
 
-@dataclass(frozen=True, slots=True)
-class SourceLog:
+class SourceLog(Struct, frozen=True):
     log_id: bytes
     genesis: Genesis
     entries: Callable[[], Iterable[Entry]]
@@ -107,8 +104,7 @@ class SourceLog:
         return found
 
 
-@dataclass(frozen=True, slots=True)
-class JournalSource:
+class JournalSource(Struct, frozen=True):
     """The logs that a report is based on. `name` stands for their location in messages."""
 
     name: str
@@ -203,8 +199,7 @@ def _reported_days(
             yield ReportedDay(part, signed, lines, day.ties_out(signed), is_part=part is not day)
 
 
-@dataclass(slots=True)
-class _TrustedEntries:
+class _TrustedEntries(Struct):
     """A register's valid and trusted money entries in order. Iterating over them counts the others."""
 
     logs: Sequence[SourceLog]

@@ -8,7 +8,7 @@ import heapq
 import re
 import struct
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime, time, tzinfo
 from typing import Final
 
@@ -25,6 +25,7 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
 from mesh.payments.views.wristbands.allowance import gives_allowance, is_allowance
+from mesh.values import replace
 
 WITHIN_MINUTES: Final = 15
 MATCHES_SHOWN: Final = 20

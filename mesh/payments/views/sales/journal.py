@@ -6,8 +6,9 @@ when its shift ends is posted then, and reversed if a later shift has the receip
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
 from typing import NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.chain import Fields
 from mesh.core.entry import ENTRY_VERSION, Entry
@@ -28,6 +29,7 @@ from mesh.payments.views.sales.postings import (
     transfer,
 )
 from mesh.payments.views.sales.sale_reader import read_sale
+from mesh.values import replace
 
 # Plain integers, because looking up an enum member is slow and the journal does so for every entry of an event.
 _TAP, _SALE = int(Kind.TAP), int(Kind.SALE)
@@ -67,8 +69,7 @@ _Place = tuple[int, str]
 """A night and a bar."""
 
 
-@dataclass(slots=True)
-class _UnmatchedTap:
+class _UnmatchedTap(Struct):
     """A wristband payment without a receipt. Its amount is negative for a void or refund."""
 
     account: SalesAccount

@@ -2,10 +2,11 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from itertools import chain, groupby
 from operator import attrgetter
 from typing import Any, Final
+
+from msgspec import Struct
 
 from mesh.payments.views.sales.journal import JournalRecord
 from mesh.payments.views.sales.postings import LINE_KINDS, Posting, Postings
@@ -16,8 +17,7 @@ _QUARTER_HOUR_MS: Final = 900_000
 """Every time zone's offset is a multiple of this."""
 
 
-@dataclass(slots=True)
-class SalesTotal:
+class SalesTotal(Struct):
     """The sum of some order lines. `net_minor` is None if none of them states VAT."""
 
     quantity: int = 0

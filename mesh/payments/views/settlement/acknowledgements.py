@@ -17,8 +17,9 @@ import hashlib
 from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
-from dataclasses import dataclass, field
 from typing import Final
+
+from msgspec import Struct, field
 
 from mesh.core.attestation import Attestation
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
@@ -47,8 +48,7 @@ def relies_on_attestations(device: DeviceCertificate) -> bool:
     return Role.MANAGER not in device.roles
 
 
-@dataclass(eq=False, slots=True)
-class _Service:
+class _Service(Struct, eq=False):
     """One settlement service and its epochs. `key` is a digest of its certificate."""
 
     certificate: DeviceCertificate

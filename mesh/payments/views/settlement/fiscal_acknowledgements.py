@@ -9,7 +9,8 @@
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass, field
+
+from msgspec import Struct, field
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.tables import Tables
@@ -20,8 +21,7 @@ from mesh.payments.formats.fiscal_mark import FiscalMark, VerifiedMark, decode_m
 type _Precedence = tuple[tuple[int, int], bytes]
 
 
-@dataclass(slots=True)
-class _Register:
+class _Register(Struct):
     unverified: dict[bytes, set[_Precedence]] = field(default_factory=dict)
     """The backlog, by claimed certificate."""
     verified: dict[bytes, VerifiedMark] = field(default_factory=dict)

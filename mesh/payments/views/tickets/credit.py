@@ -5,8 +5,9 @@ takes. Loads that overlap are a double spend, whatever the ticket has been sold 
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Any, NamedTuple
+
+from msgspec import Struct
 
 from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.views.wristbands.number import wristband_number
@@ -34,8 +35,7 @@ class SignedLoad(NamedTuple):
         }
 
 
-@dataclass(frozen=True, slots=True)
-class TicketCredit:
+class TicketCredit(Struct, frozen=True):
     ticket: bytes
     amount_minor: int = 0
     """The credit according to the latest import."""

@@ -5,7 +5,6 @@ aborts, cutoffs and managers' decisions about its tap need no rules of their own
 """
 
 from collections.abc import Collection, Iterable
-from dataclasses import replace
 
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
 from mesh.payments.entries.ticket import TicketLoad
@@ -13,6 +12,7 @@ from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.views.tickets.credit import SignedLoad, TicketCredit
 from mesh.payments.views.wristbands.witnesses import Wristbands
+from mesh.values import replace
 
 
 def resolve_loads(cards: Wristbands, credit: TicketCredit, signed: Iterable[SignedLoad]) -> TicketCredit:

@@ -19,7 +19,7 @@ their order or on duplicates (spec/money.md, "Valid taps").
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final, NamedTuple
 
@@ -30,6 +30,7 @@ from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.entries.top_up_credit import TopUpCredit
 from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.views.wristbands.payouts import SignedPayout
+from mesh.values import replace
 
 _VOID: Final = int(Operation.VOID)
 

@@ -1,7 +1,6 @@
 """Apply one version of the accounting rules to a wristband. Devices and the ledger both call this."""
 
 from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -16,6 +15,7 @@ from mesh.payments.views.wristbands.losses import suspense_transactions
 from mesh.payments.views.wristbands.payouts import SignedPayout, paid_out_minor
 from mesh.payments.views.wristbands.reimbursements import apply_reimbursements, claims_under
 from mesh.payments.views.wristbands.uncorroborated import exclude_uncorroborated, is_vouched_for
+from mesh.values import replace
 
 
 class Aborts(NamedTuple):

@@ -13,7 +13,6 @@
 
 import hashlib
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import replace
 
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
@@ -23,6 +22,7 @@ from mesh.payments.views.wristbands.account import SignedAdjustment, WristbandAc
 from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.history import ReadRecords
 from mesh.payments.views.wristbands.refunds import limit_refunds
+from mesh.values import replace
 
 
 def latest_adjustments(adjustments: Iterable[SignedAdjustment]) -> list[SignedAdjustment]:

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from mesh.core.kinds import Operation
 from mesh.limits import AMOUNT_MINOR_MAX
@@ -25,6 +25,7 @@ from mesh.payments.views.wristbands.replacements import assess_replaced, guests_
 from mesh.payments.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_closure, draft_decision
 from mesh.payments.views.wristbands.torn_credits import find_chips
 from mesh.payments.views.wristbands.use_after_block import UseAfterBlock
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

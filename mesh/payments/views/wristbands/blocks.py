@@ -5,7 +5,6 @@ Blocks form an observed-remove set: a manager lifts only those that they know of
 
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from dataclasses import replace
 
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
@@ -16,6 +15,7 @@ from mesh.payments.views.wristbands.replacements import replacements, with_succe
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.payments.views.wristbands.witnesses import Wristbands
 from mesh.replication.trust import TrustView
+from mesh.values import replace
 
 
 class BlocksView:

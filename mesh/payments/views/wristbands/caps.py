@@ -12,9 +12,10 @@ A till applies these rules before each tap, and other devices apply them to repo
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from enum import Enum
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation
@@ -50,8 +51,7 @@ class TillCap(Enum):
     BAR_RETURNS = "bar_returns_minor"
 
 
-@dataclass(frozen=True, slots=True)
-class TillTotals:
+class TillTotals(Struct, frozen=True):
     """One device's credits and payouts in one period, in minor units."""
 
     top_up_minor: int = 0
@@ -105,8 +105,7 @@ def first_exceeded_cap(operation: int, amount_minor: int, before: TillTotals, ca
     return next(iter((earlier + tap).over(caps)), None)
 
 
-@dataclass(frozen=True, slots=True)
-class CapViolation:
+class CapViolation(Struct, frozen=True):
     """A cap that a till exceeded. `signed_minor` is the amount of its tap, or its total for the period."""
 
     device: DeviceCertificate

@@ -17,7 +17,6 @@ Nothing is signed for this: like the rest of an account, it depends only on the 
 
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import replace
 from typing import NamedTuple
 
 from mesh.core.kinds import Operation
@@ -35,6 +34,7 @@ from mesh.payments.views.wristbands.replacements import (
     with_predecessors,
 )
 from mesh.payments.views.wristbands.witnesses import Wristbands
+from mesh.values import replace
 
 
 class _Route(NamedTuple):

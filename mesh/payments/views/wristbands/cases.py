@@ -7,8 +7,9 @@ and branch names derive from wristband records, so they are the same on every de
 import hashlib
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Final, Protocol
+
+from msgspec import Struct
 
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis
@@ -113,8 +114,7 @@ class CaseSource(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
-class BranchTap:
+class BranchTap(Struct, frozen=True):
     transaction: Transaction
     genesis: Genesis
     entry: Entry | None
@@ -149,8 +149,7 @@ class BranchTap:
         return None if record is None else record.card
 
 
-@dataclass(frozen=True, slots=True)
-class Branch:
+class Branch(Struct, frozen=True):
     """One of the conflicting writes, followed by its descendants."""
 
     taps: tuple[BranchTap, ...]
@@ -175,8 +174,7 @@ class Branch:
         return net_debit(tap.transaction for tap in self.taps)
 
 
-@dataclass(frozen=True, slots=True)
-class DoubleSpendCase:
+class DoubleSpendCase(Struct, frozen=True):
     card: bytes
     conflict: ConflictBranches
     account: WristbandAccount

@@ -6,7 +6,7 @@ id followed by the new one's. They state its total, so that a repeat, or a secon
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from mesh.limits import AMOUNT_MINOR_MAX
@@ -33,6 +33,7 @@ from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced, with_successors
 from mesh.payments.views.wristbands.resolution import CannotResolve, DecisionDraft, require_decision_rules
 from mesh.payments.views.wristbands.witnesses import Wristbands
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,6 @@ or a revocation on either branch, and a manager can dispute taps where no second
 
 import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from mesh.core.kinds import Operation
@@ -32,6 +31,7 @@ from mesh.payments.views.wristbands.account import (
 from mesh.payments.views.wristbands.claims import signed_decisions
 from mesh.payments.views.wristbands.decisions import effective_decisions
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
+from mesh.values import replace
 
 
 class Dispute(NamedTuple):

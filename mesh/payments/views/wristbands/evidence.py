@@ -13,8 +13,9 @@ Each tap is a complete signed entry, and its log's genesis carries the certifica
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import parse_genesis
@@ -27,6 +28,7 @@ from mesh.payments.entries.reasons import describe_reason
 from mesh.payments.entries.table import lane_error
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.tap_validation import ValidTap, author_of, read_tap
+from mesh.values import replace
 
 PROOF_VERSION: Final = 1
 
@@ -35,8 +37,7 @@ class InvalidProof(PeerError):
     """The data does not prove a double spend."""
 
 
-@dataclass(frozen=True, slots=True)
-class SignedTap:
+class SignedTap(Struct, frozen=True):
     """A verified tap in a proof, with the device that signed it."""
 
     genesis: bytes
@@ -46,8 +47,7 @@ class SignedTap:
     tap: ValidTap
 
 
-@dataclass(frozen=True, slots=True)
-class DoubleSpendProof:
+class DoubleSpendProof(Struct, frozen=True):
     """A verified proof that the record `consumed` of the wristband `card` was spent more than once."""
 
     data: bytes

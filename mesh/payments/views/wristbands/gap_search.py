@@ -5,8 +5,9 @@ Each witnessed record that no trusted entry wrote ends one gap, which begins aft
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
 from typing import NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.manager_adjustment import GapExtent, Reason
@@ -31,10 +32,10 @@ from mesh.payments.views.wristbands.gaps import (
 )
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, Wristbands, WriterProof
+from mesh.values import replace
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HistoryGap:
+class HistoryGap(Struct, frozen=True, kw_only=True):
     """Consecutive writes to a wristband that have no trusted entries."""
 
     card: bytes

@@ -14,8 +14,9 @@ renewed. The totals of a *gap* between two known records therefore follow from t
 """
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import NO_PARENT, WristbandRecord, is_parent, record_hash
@@ -36,8 +37,7 @@ class KnownRecord(NamedTuple):
 BLANK_WRISTBAND: Final = KnownRecord(bytes(HASH_PREFIX_BYTES), 0, 0, 0, NO_PARENT)
 
 
-@dataclass(frozen=True, slots=True)
-class Gap:
+class Gap(Struct, frozen=True):
     """Consecutive writes to one wristband, `first_seq` to `last_seq` inclusive, that have no log entries."""
 
     first_seq: int

@@ -11,12 +11,12 @@ a write joins the history as a *link*: a transaction that moves no money, but ca
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import replace
 from typing import NamedTuple
 
 from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import is_parent
 from mesh.payments.views.wristbands.account import WristbandAccount, find_conflicts
+from mesh.values import replace
 
 
 class TapRecords(NamedTuple):

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import Enum, auto
 from itertools import chain
 from operator import attrgetter
@@ -21,6 +21,7 @@ from mesh.payments.views.wristbands.allowance import is_allowance
 from mesh.payments.views.wristbands.cases import CaseSource, read_entry
 from mesh.payments.views.wristbands.statement import AccountStatement, wristband_statement
 from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
+from mesh.values import replace
 
 NEARBY_ENTRIES: Final = 2
 """A tap's ADJUSTMENT is this many entries before it. Its SALE is at most as far after it, unless payments follow."""

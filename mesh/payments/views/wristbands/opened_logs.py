@@ -1,7 +1,8 @@
 """The logs that the wristband view has opened: their local numbers, and which of their entries are valid."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from mesh.core.chain import Genesis, KnownHead
 from mesh.payments.entries.tap_validation import LogAuthor, abort_applies, author_of
@@ -12,8 +13,7 @@ from mesh.payments.views.wristbands.state import WristbandState
 from mesh.replication.trust import TrustView
 
 
-@dataclass(slots=True)
-class OpenedLog:
+class OpenedLog(Struct):
     log_id: bytes
     author: LogAuthor
     known_heads: tuple[KnownHead, ...]

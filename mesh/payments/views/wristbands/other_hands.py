@@ -5,7 +5,7 @@ with an older state that no reader accepts. The manager's decision then creates 
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from mesh.core.device_name import folded_name
 from mesh.payments.entries.tap_body import decode_tap
@@ -36,6 +36,7 @@ from mesh.payments.views.wristbands.cases import (
 )
 from mesh.payments.views.wristbands.disputes import find_neighbour, unknown_successor
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

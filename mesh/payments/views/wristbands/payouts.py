@@ -19,9 +19,10 @@ tie, the one that says "paid" wins, so that two offices' disagreement pays nothi
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.kinds import Kind
 from mesh.core.tables import Table, Tables
@@ -56,8 +57,7 @@ class EntryPosition(NamedTuple):
     entry_id: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class SignedPayout:
+class SignedPayout(Struct, frozen=True):
     body: BankPayout
     id: bytes
     log: int
@@ -80,8 +80,7 @@ class SignedPayout:
         return self.state in {PayoutState.CANCELLED, PayoutState.RETURNED}
 
 
-@dataclass(frozen=True, slots=True)
-class SignedRelease:
+class SignedRelease(Struct, frozen=True):
     body: PayoutRelease
     log: int
     seq: int
@@ -110,8 +109,7 @@ def _decode_rows(rows: Iterable[Any]) -> list[_Row]:
     ]
 
 
-@dataclass(slots=True)
-class _Progress:
+class _Progress(Struct):
     """What the releases, reversals and corrections say about one payout."""
 
     changed_ms: int

@@ -6,13 +6,13 @@ refunded one beer, only 4.50 of that counts, whichever entry arrives first. If i
 
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import replace
 
 from mesh.payments.entries.manager_adjustment import Purchase, Reason
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formats.tap_labels import UNTAPPED_REST, goods_part
 from mesh.payments.views.wristbands.account import SignedAdjustment, WristbandAccount
+from mesh.values import replace
 
 
 def limit_refunds(account: WristbandAccount, adjustments: Iterable[SignedAdjustment]) -> tuple[SignedAdjustment, ...]:

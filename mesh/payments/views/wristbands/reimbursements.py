@@ -20,7 +20,8 @@ From rules version 4 a claim follows the taps that it disputes, even if the doub
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
 
 from mesh.core.kinds import Kind
 from mesh.payments.entries.case_decision import CaseDecision
@@ -48,6 +49,7 @@ from mesh.payments.views.wristbands.claims import (
 from mesh.payments.views.wristbands.decisions import effective_decisions
 from mesh.payments.views.wristbands.missing_top_ups import credit_missing_top_ups, effective_top_up_credits
 from mesh.payments.views.wristbands.refunds import refunded_minor
+from mesh.values import replace
 
 
 def claims_under(rules: int, claims: Iterable[ReimbursementClaim]) -> list[ReimbursementClaim]:
@@ -68,8 +70,7 @@ def _is_recognised(claim: ReimbursementClaim, rules: Rules) -> bool:
     }[Kind(claim.kind)]
 
 
-@dataclass(frozen=True, slots=True)
-class SpendBranch:
+class SpendBranch(Struct, frozen=True):
     """A branch of a double spend: its first tap, followed by all descendants."""
 
     consumed: bytes

@@ -9,7 +9,6 @@ proves that it knew of the first reissue by consuming :func:`record_after_reissu
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from dataclasses import replace
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -21,6 +20,7 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import ConflictBranches, WristbandAccount
 from mesh.payments.views.wristbands.decisions import unblocking_decisions
 from mesh.payments.views.wristbands.payouts import paid_out_minor
+from mesh.values import replace
 
 REVIEW_SUBJECT: Final = Struct(">QQ")
 WAIVER_SUBJECT: Final = Struct(">Q8s")

@@ -16,8 +16,9 @@ For example, a till moves 150.00. An offline bar had sold the guest 135.00, and 
 Either way, a payout of the replacement pays 15.00. The venue loses the finder's 10.00.
 """
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.formats.rules_history import rules_of
@@ -36,8 +37,7 @@ from mesh.payments.views.wristbands.reissues import (
 _NO_REVIEW: Final = ChargeReview(accepted_minor=0, shortfall_minor=0)
 
 
-@dataclass(frozen=True, slots=True)
-class ReplacedAccount:
+class ReplacedAccount(Struct, frozen=True):
     card: bytes
     account: WristbandAccount
     replaced_ms: int

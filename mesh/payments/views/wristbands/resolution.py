@@ -5,7 +5,7 @@ These checks run only at the office, on what it knows. Convergence does not depe
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_SEQ_MAX
 from mesh.payments.entries.case_decision import DEFERRED, CaseAction, CaseDecision
@@ -28,6 +28,7 @@ from mesh.payments.views.wristbands.disputes import disputable_taps
 from mesh.payments.views.wristbands.payouts import paid_out_minor
 from mesh.payments.views.wristbands.reimbursements import cap_left_minor, gross_debit, net_debit, preview_decision
 from mesh.payments.views.wristbands.replacements import assess_replaced
+from mesh.values import replace
 
 
 class CannotResolve(Refusal):

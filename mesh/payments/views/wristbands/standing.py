@@ -3,11 +3,12 @@
 from dataclasses import dataclass, field
 from enum import Enum
 
+from msgspec import Struct
+
 from mesh.core.kinds import Operation
 
 
-@dataclass(frozen=True, slots=True)
-class TapRef:
+class TapRef(Struct, frozen=True):
     """The log position and effect of a tap: enough to display it and to fetch its entry as evidence."""
 
     log_id: bytes

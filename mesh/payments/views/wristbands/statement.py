@@ -2,7 +2,8 @@
 
 from collections import Counter
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from mesh.core.entry import decode_entry
 from mesh.payments.entries.tap_body import decode_tap
@@ -27,8 +28,7 @@ from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, Wristbands, WristbandSource
 
 
-@dataclass(frozen=True, slots=True)
-class MissingWrite:
+class MissingWrite(Struct, frozen=True):
     """A record that was seen without its entry, and whose amount is uncertain."""
 
     record: bytes
@@ -39,8 +39,7 @@ class MissingWrite:
     """True if its entry is stored, but after a cutoff or a fork."""
 
 
-@dataclass(frozen=True, slots=True)
-class AccountStatement:
+class AccountStatement(Struct, frozen=True):
     balance_minor: int
     """The posted balance, less `provisional_minor`. What the guest is owed is `owed_minor`."""
     provisional_minor: int

@@ -14,8 +14,9 @@ balance changes by a manager's decision, and never by a block or a clock.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Final, NamedTuple
+
+from msgspec import Struct
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import Transaction
@@ -52,8 +53,7 @@ class Doubts(NamedTuple):
 NO_DOUBTS: Final = Doubts()
 
 
-@dataclass(frozen=True, slots=True)
-class UseAfterBlock:
+class UseAfterBlock(Struct, frozen=True):
     """A wristband's first tap after its block or in doubt, and those that follow it on the same chip or its copies."""
 
     taps: tuple[Transaction, ...]

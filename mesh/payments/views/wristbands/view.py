@@ -10,9 +10,10 @@ fork or a revocation changes which taps are valid.
 import hashlib
 from collections.abc import Callable, Collection, Iterable, Iterator, KeysView
 from contextlib import suppress
-from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
+
+from msgspec import Struct, field
 
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind, Operation, Role
@@ -70,8 +71,7 @@ _VOID: Final = int(Operation.VOID)
 _ACCOUNTS_CACHED_MAX: Final = 8
 
 
-@dataclass(slots=True)
-class InternPool:
+class InternPool(Struct):
     """Interned data that the views of many simulated devices share to save memory."""
 
     numbers: dict[bytes, int] = field(default_factory=dict)

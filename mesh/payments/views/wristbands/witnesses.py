@@ -1,9 +1,10 @@
 """Collect the wristband records that were seen without a trusted entry, and establish who wrote them."""
 
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple, Protocol
+
+from msgspec import Struct
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.payments.entries.aborted_write import AbortedWrite
@@ -50,8 +51,7 @@ class WriterProof(IntEnum):
     SIGNATURE = 3
 
 
-@dataclass(frozen=True, slots=True)
-class WitnessedRecord:
+class WitnessedRecord(Struct, frozen=True):
     """A record read from a wristband, with its signature or MAC. `log_key` is None unless a trusted device signed it.
 
     A bare 42-byte record is allowed. Without a `log_key`, a record can only reduce a reissue.

@@ -1,6 +1,6 @@
 """Lost wristbands that the help desk blocks, and finders who try every way to get their money."""
 
-from dataclasses import replace
+from copy import replace
 
 from gateway.office.pages.blocks import describe_block
 from mesh.core.kinds import Operation

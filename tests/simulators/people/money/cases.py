@@ -1,6 +1,6 @@
 """The manager's decisions about cases. The guest tells the manager truthfully which taps were their own."""
 
-from dataclasses import replace
+from copy import replace
 
 from mesh.core.kinds import Kind
 from mesh.office.approvals import find_open_approvals

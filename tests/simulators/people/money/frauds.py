@@ -5,7 +5,7 @@ because the logs cannot tell them from bad luck: any thief may be the guest, and
 with its trader. `Assertion.FRAUD_UNREWARDED` assumes so in every history.
 """
 
-from dataclasses import replace
+from copy import replace
 
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.payments.entries.end import UnfinishedTap, end_bodies

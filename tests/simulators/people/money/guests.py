@@ -1,7 +1,7 @@
 """What guests and thieves do at the readers."""
 
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from mesh.core.kinds import Operation

@@ -1,7 +1,7 @@
 """When a device reports its deliveries, and how much space that takes."""
 
 import random
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -3,7 +3,7 @@
 import json
 import random
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,7 +1,7 @@
 """Storage, signing and publication of fiscal acknowledgements."""
 
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 from http import HTTPStatus
 from typing import Any
 

@@ -1,7 +1,7 @@
 """Conversion of signed sales into fiscal API records and payments."""
 
 import re
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 from typing import Final
 

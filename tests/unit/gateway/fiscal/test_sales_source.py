@@ -1,7 +1,7 @@
 """Incremental reading of sales and price lists from a real ledger."""
 
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Final
 

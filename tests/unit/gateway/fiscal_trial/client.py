@@ -1,7 +1,7 @@
 """An in-process client of the mock fiscal API, and builders for its records."""
 
 import json
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from typing import Any, Final
 from urllib.parse import parse_qsl

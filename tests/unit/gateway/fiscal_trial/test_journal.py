@@ -1,6 +1,6 @@
 """The mock fiscal API's journal report."""
 
-from dataclasses import replace
+from copy import replace
 
 from gateway.fiscal_trial.journal import format_report, report
 from tests.unit.gateway.fiscal_trial.client import correction, numbered, transaction

@@ -1,7 +1,7 @@
 """Records in the mock fiscal API: references, VAT, rejections and response shapes."""
 
 import json
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
 import pytest

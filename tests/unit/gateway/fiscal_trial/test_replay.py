@@ -1,7 +1,7 @@
 """Offline replay in the mock fiscal API."""
 
 import json
-from dataclasses import replace
+from copy import replace
 from typing import Any, Final
 
 import pytest

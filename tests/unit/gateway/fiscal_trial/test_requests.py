@@ -1,6 +1,6 @@
 """Routing, validation, tokens and idempotency of the mock fiscal API."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
 import pytest

@@ -1,6 +1,6 @@
 """Where a gateway takes its ledger from, and when a ledger is announced."""
 
-from dataclasses import replace
+from copy import replace
 from ipaddress import ip_address
 from pathlib import Path
 from types import SimpleNamespace

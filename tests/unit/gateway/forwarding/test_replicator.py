@@ -1,7 +1,7 @@
 """Devices download from the ledger what they lack."""
 
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock
 
 import pytest

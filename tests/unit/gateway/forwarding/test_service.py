@@ -1,7 +1,7 @@
 """What a real gateway reports about its upstreams while it shuts down, on a virtual clock."""
 
 import socket
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trio

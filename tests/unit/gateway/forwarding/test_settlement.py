@@ -1,6 +1,6 @@
 """Devices that forward to the same settlement service do not republish each other's acknowledgements."""
 
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,7 @@
 """Signing in, the limit on attempts, and what the public server must not reveal."""
 
 import re
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from click.testing import CliRunner

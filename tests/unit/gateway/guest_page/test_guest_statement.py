@@ -1,6 +1,6 @@
 """What the page shows of a wristband, and how current it says that is."""
 
-from dataclasses import replace
+from copy import replace
 
 import psycopg
 import pytest

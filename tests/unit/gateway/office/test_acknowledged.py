@@ -1,6 +1,6 @@
 """Acknowledging warnings on the overview."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

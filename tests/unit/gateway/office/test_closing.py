@@ -3,7 +3,7 @@
 import json
 import re
 import shlex
-from dataclasses import replace
+from copy import replace
 from unittest.mock import Mock, patch
 
 import pytest

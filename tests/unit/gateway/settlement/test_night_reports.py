@@ -4,7 +4,7 @@ import csv
 import json
 import shutil
 from contextlib import closing, nullcontext
-from dataclasses import replace
+from copy import replace
 from itertools import pairwise
 
 import apsw

@@ -1,7 +1,7 @@
 """What the settlement service publishes about wristbands, and when (docs/spec/standings.md)."""
 
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trio

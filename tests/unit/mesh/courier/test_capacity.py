@@ -1,6 +1,6 @@
 """One device cannot fill a phone at the expense of the others."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

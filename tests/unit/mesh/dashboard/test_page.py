@@ -1,6 +1,6 @@
 """The rendered report, without a browser."""
 
-from dataclasses import replace
+from copy import replace
 from enum import Enum
 from itertools import combinations
 from math import dist

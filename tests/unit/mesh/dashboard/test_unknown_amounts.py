@@ -1,7 +1,7 @@
 """Neither the page nor `night show` presents an unknown amount as zero."""
 
 import re
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """The guide finds a way on from wherever a visitor has strayed. The system tests play its direct route."""
 
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import pytest

@@ -1,6 +1,6 @@
 """A restart applies the retained entries again, so entries that a season has thousands of must not be among them."""
 
-from dataclasses import replace
+from copy import replace
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.device.coverage import Coverage

@@ -3,7 +3,7 @@
 import os
 import pickle
 import stat
-from dataclasses import replace
+from copy import replace
 from hashlib import sha256
 from pathlib import Path
 

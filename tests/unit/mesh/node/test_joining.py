@@ -4,7 +4,7 @@ import asyncio
 import shutil
 import socket
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 from unittest.mock import patch
 
 import pytest

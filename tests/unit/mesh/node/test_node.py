@@ -4,7 +4,7 @@ import shutil
 import socket
 import threading
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trio

@@ -1,7 +1,7 @@
 """Bars in the configuration, the price list, the ledger's stock, the office's index and the traders' book."""
 
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Which rows of a new price list continue which products."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """The merging, sharing and bounds of peer addresses."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

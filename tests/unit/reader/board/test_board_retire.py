@@ -2,7 +2,7 @@
 
 import shutil
 from contextlib import closing, contextmanager
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

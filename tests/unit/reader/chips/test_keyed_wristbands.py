@@ -1,7 +1,7 @@
 """Keyed NTAG 424 DNA against the emulator: personalisation, rotation and reset, torn at every command."""
 
 import random
-from dataclasses import replace
+from copy import replace
 from itertools import count
 
 import pytest

@@ -4,7 +4,7 @@ The capture is by Amperstrand: github.com/Amperstrand/ntag424-applet, test/vecto
 139a0a59, `ts` 1792916072455 to 1792916072585. It shows a real chip with factory keys on an ACR1252U.
 """
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from sphragis import ev2, keyprov

@@ -1,7 +1,7 @@
 """Polling and frame exchange through nfcpy's real PN532 driver, against a simulated board."""
 
 import errno
-from dataclasses import replace
+from copy import replace
 
 import nfc.clf.pn532
 import pytest

@@ -1,7 +1,7 @@
 """A radio error in any frame is not a verdict, and a chip that really refuses is still named."""
 
 import random
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from itertools import count, islice
 

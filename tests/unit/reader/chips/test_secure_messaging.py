@@ -3,7 +3,7 @@
 Sources: AN10922 (2.2.1), AN12196 (rev. 2.0) and AN12343 (rev. 1.1, the same secure messaging on DESFire Light).
 """
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Packed 24-byte records on NTAG21x chips: encoding, MACs, torn writes, capacity and validation of their taps."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from hypothesis import given

@@ -2,7 +2,7 @@
 
 import random
 from collections import Counter
-from dataclasses import replace
+from copy import replace
 
 from mesh.core.kinds import Operation, Role
 from mesh.payments.entries.catalogue import Product

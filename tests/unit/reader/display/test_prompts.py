@@ -1,7 +1,7 @@
 """Prompts and buttons offer only what the register accepts, in every state and for every combination of abilities."""
 
 import re
-from dataclasses import replace
+from copy import replace
 from functools import cache
 from itertools import product
 

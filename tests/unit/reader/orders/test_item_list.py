@@ -3,7 +3,7 @@
 import random
 import unicodedata
 from collections import Counter
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

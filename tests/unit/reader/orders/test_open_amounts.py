@@ -1,6 +1,6 @@
 """Open amounts in an order: their lines, their VAT, and their refunds."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """A bar that is no till credits returned deposits to wristbands, and nothing else."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Refunds: their allocation to payments, their cashier, and the direction that staff are told."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from hypothesis import given

@@ -1,7 +1,7 @@
 """The void of a top-up returns money once, and only after the wristband has lost it."""
 
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 from unittest.mock import Mock
 
 import pytest

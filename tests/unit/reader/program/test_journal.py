@@ -1,6 +1,6 @@
 """The tap journal restores unfinished taps, the last sale and receipt numbers after a restart."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,7 +1,7 @@
 """Prices by the hour at a real device whose clock is wrong, and then set."""
 
 from contextlib import asynccontextmanager
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trio

@@ -1,6 +1,6 @@
 """Reimbursement of a clone's purchases at a till, up to the venue's cap."""
 
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from unittest.mock import Mock
 

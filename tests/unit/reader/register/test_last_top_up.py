@@ -1,6 +1,6 @@
 """Corrections of a top-up on a real device: the cap, and a card refund that a restore interrupted."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

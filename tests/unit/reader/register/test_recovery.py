@@ -3,7 +3,7 @@
 import copy
 import shutil
 from contextlib import asynccontextmanager
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trio

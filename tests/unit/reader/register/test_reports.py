@@ -1,7 +1,7 @@
 """X and Z reports on paper, from a real device with a fake printer."""
 
 import re
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trio

@@ -1,7 +1,7 @@
 """An open menu follows the reader."""
 
 import json
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

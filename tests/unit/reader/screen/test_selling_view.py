@@ -3,7 +3,7 @@
 import colorsys
 import json
 import re
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,7 +1,7 @@
 """No verdict, action or button is clipped on the smallest supported display, in any shipped language."""
 
 import json
-from dataclasses import replace
+from copy import replace
 from itertools import chain
 from pathlib import Path
 

@@ -1,6 +1,6 @@
 """Without a staff list, a closed register asks which night it is before an order reopens it."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

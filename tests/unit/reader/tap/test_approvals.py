@@ -1,6 +1,6 @@
 """An approval authorises one tap at the device that asked, and reserves its amount until it is used or released."""
 
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 import pytest

@@ -1,7 +1,7 @@
 """No tap completes an order after staff were told to give it up."""
 
 import re
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

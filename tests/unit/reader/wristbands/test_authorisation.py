@@ -1,6 +1,6 @@
 """Authorisation against forged balances, unbacked payouts, till caps and unspendable top-ups."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Wristband lifecycle scenarios: issue, void, payout, reissue and balance enquiry."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

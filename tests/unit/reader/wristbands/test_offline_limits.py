@@ -1,6 +1,6 @@
 """The four offline limits, their reset, and the velocity and online check trackers."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from hypothesis import given

@@ -1,6 +1,6 @@
 """What a register says about an order before any wristband is tapped."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

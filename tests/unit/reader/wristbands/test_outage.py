@@ -1,6 +1,6 @@
 """A register that reaches other devices but no ledger, and the reasons that its declines give."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -4,7 +4,7 @@ In each, one bar tries a rejected design. The till, the gateway and the ledger a
 """
 
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 from enum import Enum, auto
 from unittest.mock import patch
 

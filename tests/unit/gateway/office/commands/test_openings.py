@@ -1,7 +1,7 @@
 """A command of the closing reads its manager's checkpoint once, and holds the lock only while it syncs or signs."""
 
 from contextvars import Context
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 import pytest

@@ -3,7 +3,7 @@
 import csv
 import json
 import shutil
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from unittest.mock import Mock
 

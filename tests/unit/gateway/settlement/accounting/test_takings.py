@@ -4,7 +4,7 @@ import csv
 import json
 import random
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 from datetime import UTC
 
 import apsw

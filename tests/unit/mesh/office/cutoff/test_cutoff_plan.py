@@ -1,6 +1,6 @@
 """A cutoff is one moment in a device's history, whatever a thief signs later and whatever the office lacks."""
 
-from dataclasses import replace
+from copy import replace
 from itertools import count
 from random import Random
 

@@ -1,7 +1,7 @@
 """Sealed claims and the checks on bank details."""
 
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from random import Random
 from string import ascii_uppercase, digits
 

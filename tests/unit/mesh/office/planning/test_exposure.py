@@ -1,7 +1,7 @@
 """The clone exposure bound: worked examples, simulated thieves and command output."""
 
 import re
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,7 @@
 """The planning model against venues that can be computed by hand."""
 
 from collections import Counter
-from dataclasses import replace
+from copy import replace
 from itertools import pairwise
 from math import inf, sqrt
 

@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from itertools import permutations, takewhile
 from math import inf
 from pathlib import Path

@@ -1,6 +1,6 @@
 """The stolen-device exposure bound: worked examples, and simulation with the readers' own rules."""
 
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,7 @@
 """Managers' adjustments in statements, night reports and archives. `due` also consults the ledger and the audit."""
 
 import csv
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from zipfile import ZipFile
 

@@ -1,7 +1,7 @@
 """Where a device sends each phone."""
 
 import json
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

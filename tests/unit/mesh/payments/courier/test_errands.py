@@ -1,6 +1,6 @@
 """Real devices send a phone to the zones that lack a block, and tell it which of its money is unsettled."""
 
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import pytest

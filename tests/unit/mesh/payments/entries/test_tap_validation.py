@@ -1,7 +1,7 @@
 """Decoding and validation of TAP and ABORT bodies, at the boundary of each rule."""
 
 import hashlib
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,7 @@
 """The layout, limits and hash of a wristband record."""
 
 import hashlib
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

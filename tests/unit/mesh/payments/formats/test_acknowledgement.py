@@ -1,7 +1,7 @@
 """Settlement acknowledgements: encoding, field ranges and signature verification."""
 
 import json
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from nacl.signing import VerifyKey

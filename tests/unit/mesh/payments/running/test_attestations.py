@@ -1,6 +1,6 @@
 """A device skips exactly the signatures that a trusted ledger has found valid."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

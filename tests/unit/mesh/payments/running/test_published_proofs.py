@@ -1,6 +1,6 @@
 """A published double-spend proof blocks the wristband on a device that has none of the money logs."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trio

@@ -1,7 +1,7 @@
 """The HEALTH and CLOCKS entries of a real device, on a virtual clock."""
 
 from contextlib import asynccontextmanager
-from dataclasses import replace
+from copy import replace
 
 import trio
 

@@ -1,7 +1,7 @@
 """The heartbeats of a real device, on a virtual clock."""
 
 from contextlib import asynccontextmanager
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import trio

@@ -4,7 +4,7 @@ import json
 import random
 import shutil
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 
 import apsw
 import pytest

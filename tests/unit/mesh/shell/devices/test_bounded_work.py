@@ -1,6 +1,6 @@
 """How much a register does in one step of its event loop, and how much it writes in one sync."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trio

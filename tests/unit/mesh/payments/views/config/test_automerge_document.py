@@ -1,6 +1,6 @@
 """Reading, validating and editing the configuration's fields."""
 
-from dataclasses import replace
+from copy import replace
 from unittest.mock import Mock
 
 import pytest

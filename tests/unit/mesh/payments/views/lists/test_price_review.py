@@ -1,6 +1,6 @@
 """The comparison of two price lists, the warnings about suspicious prices, and the matching of bar names."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

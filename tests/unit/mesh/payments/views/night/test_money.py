@@ -1,6 +1,6 @@
 """The amounts of the night report. tests/property/test_night_money.py compares them with the ledger's."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

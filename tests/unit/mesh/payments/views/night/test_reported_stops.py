@@ -1,6 +1,6 @@
 """The couriers' stops in the night report, from signed entries to the page."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

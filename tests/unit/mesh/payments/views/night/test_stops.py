@@ -1,6 +1,6 @@
 """Which places are behind, according to the heartbeats that an observer has."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

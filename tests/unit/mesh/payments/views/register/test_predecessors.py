@@ -1,6 +1,6 @@
 """The totals that a register carries over from earlier registers with its name."""
 
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 from mesh.core.chain import parse_genesis

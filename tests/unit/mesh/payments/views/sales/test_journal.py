@@ -1,7 +1,7 @@
 """The sales journal, and the business days that group it."""
 
 from collections import Counter
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Caps on a till's credits and payouts, and the reporting of violations."""
 
-from dataclasses import replace
+from copy import replace
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation, Role

@@ -1,6 +1,6 @@
 """Managers' decisions: their effect on wristbands and credits, and the decisions that the office refuses."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

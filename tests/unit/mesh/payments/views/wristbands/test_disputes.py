@@ -1,7 +1,7 @@
 """Rules version 4: forks at unposted writes, decisions that last, and credits without a double spend."""
 
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 from itertools import permutations
 
 import pytest
