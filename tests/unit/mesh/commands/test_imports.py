@@ -21,14 +21,25 @@ ONLY_FOR_OTHER_COMMANDS = {
     *"babel httpx2 jinja2 rich.console".split(),
     *"gateway.settlement mesh.office.manager mesh.payments.archive mesh.payments.doctor".split(),
 }
+DATACLASSES_MAX = 45
+"""Generating a dataclass takes longer than loading a typical module. Further classes can be a `msgspec.Struct`."""
+
+PROGRAM = """
+import sys
+from mesh.cli import main
+main(sys.argv[1:], standalone_mode=False)
+print(*sys.modules)
+modules = [module for name, module in sys.modules.items() if name.startswith(("mesh.", "gateway."))]
+classes = {value for module in modules for value in vars(module).values() if isinstance(value, type)}
+print(*(one.__name__ for one in classes if "__dataclass_fields__" in vars(one)))
+"""
 
 
 async def loaded_by(*arguments):
-    """Return what a command prints, and the modules that it has imported."""
-    code = "import sys; from mesh.cli import main; main(sys.argv[1:], standalone_mode=False); print(*sys.modules)"
-    done = await trio.run_process([sys.executable, "-c", code, *arguments], capture_stdout=True)
-    text, _, modules = done.stdout.decode().rstrip().rpartition("\n")
-    return text, set(modules.split())
+    """Return what a command prints, the modules that it has imported, and the names of their dataclasses."""
+    done = await trio.run_process([sys.executable, "-c", PROGRAM, *arguments], capture_stdout=True)
+    *lines, modules, dataclasses = done.stdout.decode().splitlines()
+    return "\n".join(lines), set(modules.split()), sorted(dataclasses.split())
 
 
 async def test_status_of_a_running_device_loads_no_view_and_no_slow_library(tmp_path):
@@ -36,9 +47,9 @@ async def test_status_of_a_running_device_loads_no_view_and_no_slow_library(tmp_
         return {"event": "status", "name": "Bar A"}
 
     async with serve_status(tmp_path, document):
-        text, modules = await loaded_by("status", tmp_path, "--json")
+        text, modules, _ = await loaded_by("status", tmp_path, "--json")
     assert "Bar A" in text
-    assert not modules & {"apsw", "cbor2", "cryptography", "mesh.payments.views", "mesh.replication", "trio"}
+    assert not modules & set("apsw cbor2 cryptography mesh.payments.views mesh.replication msgspec trio".split())
 
 
 @pytest.mark.parametrize(
@@ -57,6 +68,7 @@ async def test_reading_a_stopped_device_loads_only_its_stores_and_views(tmp_path
     directory = bar.device.write_directory(tmp_path / "bar")
     store_logs(directory, office, bar)
 
-    text, modules = await loaded_by(*command.split(), directory)
+    text, modules, dataclasses = await loaded_by(*command.split(), directory)
     assert printed in text
     assert not modules & (ONLY_FOR_RUNNING | ONLY_FOR_OTHER_COMMANDS | unused)
+    assert len(dataclasses) <= DATACLASSES_MAX
