@@ -4,7 +4,6 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
-from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -29,12 +28,13 @@ from mesh.office.join_server import JoinServerOptions
 from mesh.office.location import is_venue
 from mesh.office.tickets.shop_list import ShopList
 from mesh.payments.views.config.document import VenueConfig
-from mesh.payments.views.night.report import DeviceState
+from mesh.payments.views.night.terms import DeviceState
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_KEY_FILE
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
 from mesh.shell.net.network import NetworkSettings
 from mesh.shell.system.browser import record_page
 from mesh.shell.system.lock import share_directory
+from mesh.values import replace
 
 START_S: Final = 30.0
 """Time for the office's own ledger and register to start and sync, before their silence deserves a warning."""

@@ -31,7 +31,6 @@ import math
 from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
 from contextlib import contextmanager
-from dataclasses import replace
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
@@ -49,12 +48,13 @@ from mesh.replication.backlog import Backlog, BacklogMonitor
 from mesh.replication.broadcast_tree import BroadcastTrees
 from mesh.replication.close_reasons import Cause, CloseReason, parse_bye
 from mesh.replication.deferral import DeferredMessages
-from mesh.replication.durability import DurabilityTracker, OwnLogReplicas
+from mesh.replication.durability import DurabilityTracker
 from mesh.replication.events import Effect, Send
 from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.frontier import Branch, Frontier
 from mesh.replication.inbox import Inbox
 from mesh.replication.ingest import Ingester
+from mesh.replication.own_log_replicas import OwnLogReplicas
 from mesh.replication.peer import PeerState
 from mesh.replication.plumtree import Plumtree
 from mesh.replication.priority import LIVE_ENTRIES_MAX
@@ -63,6 +63,7 @@ from mesh.replication.revocation_notice import build_notices, verify_notice
 from mesh.replication.session import Session
 from mesh.replication.survey import Surveyor
 from mesh.replication.waits import Waits
+from mesh.values import replace
 
 KEEPALIVE_EARLY_S: Final = 0.25
 """Keepalives due within this window are sent together, so that the radio wakes once for all links."""

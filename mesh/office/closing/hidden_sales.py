@@ -9,7 +9,6 @@ like any spending above the cap, because an accomplice's copy could otherwise hi
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Final
 
 from mesh.messages import _, sentences
@@ -21,6 +20,7 @@ from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.wristbands.adjustments import adjustment_id, hidden_sales_subject, superseding
 from mesh.payments.views.wristbands.reimbursements import reimbursed_minor
 from mesh.payments.views.wristbands.replacements import guests_cap_minor
+from mesh.values import replace
 
 _OPTIONS: Final = {
     "venue": _("Accept: the venue bears it, up to the cap"),

@@ -5,7 +5,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 from xml.etree import ElementTree
 
 import trio
@@ -20,7 +20,6 @@ from mesh.payments.views.night.report import (
     Courier,
     CourierStop,
     DeviceMoney,
-    DeviceState,
     Drawer,
     Gateway,
     Link,
@@ -38,6 +37,7 @@ from mesh.payments.views.night.report import (
     ZoneBacklog,
 )
 from mesh.payments.views.night.stops import Reason
+from mesh.payments.views.night.terms import DeviceState
 from mesh.shell.net.network import Endpoint
 from tests.support.deadline import DEADLINE_S
 

@@ -3,7 +3,6 @@
 None of this affects whether the night is complete (docs/spec/night.md).
 """
 
-from dataclasses import replace
 from enum import Enum, auto
 from typing import Final
 
@@ -13,7 +12,9 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import DeviceProgress, Night, NightProgress
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import CLOCK_SKEW_MS_MAX, PresenceSection
-from mesh.payments.views.night.report import DeviceState, Presence
+from mesh.payments.views.night.report import Presence
+from mesh.payments.views.night.terms import DeviceState
+from mesh.values import replace
 
 SETTLING_MS: Final = 60_000
 """The time allowed for the ledger's acknowledgement of a close that has arrived."""

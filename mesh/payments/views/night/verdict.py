@@ -2,8 +2,9 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from mesh.core.text import format_count
 from mesh.payments.remedies import EndEvent, Enrol, Publish, advise
@@ -11,7 +12,8 @@ from mesh.payments.views.night.bars import SETTLE
 from mesh.payments.views.night.division import DeviceProgress, NightProgress
 from mesh.payments.views.night.phase import NightTiming, Phase
 from mesh.payments.views.night.remedies import Remedies, at_office
-from mesh.payments.views.night.report import DeviceState, Problem, Severity
+from mesh.payments.views.night.report import Problem, Severity
+from mesh.payments.views.night.terms import DeviceState
 from mesh.payments.views.night.wording import Wording
 
 CLOSES_APART_MS: Final = 6 * 3600 * 1000
@@ -20,8 +22,7 @@ _NAMES_MAX: Final = 3
 _OUT_OF_SERVICE: Final = (DeviceState.RETIRED, DeviceState.REVOKED, DeviceState.WRITTEN_OFF)
 
 
-@dataclass(frozen=True, slots=True)
-class Verdict:
+class Verdict(Struct, frozen=True):
     """`later` has the corrections, if the report is about the whole event."""
 
     progress: NightProgress

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from mesh.core.kinds import Operation
 from mesh.limits import AMOUNT_MINOR_MAX
@@ -24,6 +24,7 @@ from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced, guests_cap_minor
 from mesh.payments.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_closure, draft_decision
 from mesh.payments.views.wristbands.use_after_block import UseAfterBlock
+from mesh.values import replace
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,6 @@
 """The rendered report, without a browser."""
 
-from dataclasses import fields, is_dataclass, replace
+from copy import replace
 from enum import Enum
 from itertools import combinations
 from math import dist
@@ -10,7 +10,8 @@ import pytest
 from mesh.dashboard.page import choose_light
 from mesh.dashboard.sections import ROWS_MAX
 from mesh.dashboard.text import amount
-from mesh.payments.views.night.report import DeviceState, Drawer, EventTotals, MoneyPlaces, Observer, Problem, Severity
+from mesh.payments.views.night.report import Drawer, EventTotals, MoneyPlaces, Observer, Problem, Severity
+from mesh.payments.views.night.terms import DeviceState
 from tests.support.night.reports import (
     HOUR_MS,
     NOW_MS,
@@ -22,14 +23,15 @@ from tests.support.night.reports import (
     text_of,
     troubled_night,
 )
+from tests.support.values import field_values, is_record
 from tests.support.wording import NightVerdict
 
 HOSTILE = "\"'><script>&"
 
 
 def with_hostile_text(value):
-    if is_dataclass(value):
-        return replace(value, **{field.name: with_hostile_text(getattr(value, field.name)) for field in fields(value)})
+    if is_record(value):
+        return replace(value, **{name: with_hostile_text(one) for name, one in field_values(value).items()})
     if isinstance(value, tuple):
         return tuple(map(with_hostile_text, value))
     return value + HOSTILE if isinstance(value, str) and not isinstance(value, Enum) else value
