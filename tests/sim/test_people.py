@@ -77,6 +77,7 @@ EPISODES = {
     "block_for_a_revoked_tills_sale_beside_a_lost_top_up": (
         "top_up order_credit copy thief.buy@B steal@B revoke partition confirm_declined_top_up lose buy"
     ),
+    "kept_top_up_returned_after_a_cutoff": "top_up#16!dc check_balance top_up=2 steal#2 top_up@B=2 revoke",
     "untrusted_top_up_is_credited": "top_up=20 top_up@B=50 steal@B#2 revoke credit_top_ups ask_at_till pay_out",
     "lost_top_up_is_credited": "top_up=20 partition@B top_up@B=50 lose@B revoke credit_top_ups",
     "torn_reissue_counts_as_paid": "top_up=500 lose_wristband ask_at_till@B!dc lose_wristband",

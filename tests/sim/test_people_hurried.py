@@ -28,6 +28,10 @@ REPLACED_AT_A_LOST_TILL = "partition@B lose_wristband ask_at_till@B lose@B buy"
 READ_BY_A_VOIDED_SALE = "top_up@B=30 partition buy lose buy lose_wristband ask_at_till void_sale"
 
 STORIES = {
+    "clones_purchases_after_a_gap_are_reimbursed": (
+        "top_up=50 copy partition@A partition@B partition@C buy=5 thief.buy@C thief.buy@C=2 thief.buy@B=2 "
+        "thief.buy@B=2 thief.buy lose@B"
+    ),
     "withdrawn_carry_over_is_charged_to_the_second_replacement": (
         "top_up=20 partition@B top_up@B=20 partition@C buy@C=15 lose_wristband ask_at_till connect@B "
         "lose_wristband ask_at_till"
@@ -216,6 +220,15 @@ def test_a_guest_and_an_accomplice_gain_at_most_the_cap(index, manager):
 
 @pytest.mark.parametrize("seed", seed_sweep(SEEDS, quick=2, in_ci=8))
 def test_many_seeds(seed):
+    outcome = run_history(draw_history(seed, is_hurried=True))
+    assert not outcome.violations, f"\n{outcome}"
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    "seed", [600029, 600203], ids=["clone_beside_a_posted_top_up", "reimbursed_replacement_pays_its_charge"]
+)
+def test_seed_that_has_failed(seed):
     outcome = run_history(draw_history(seed, is_hurried=True))
     assert not outcome.violations, f"\n{outcome}"
 

@@ -60,10 +60,13 @@ def case_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> I
     """Yield a row for each open question. The caller folds a row's entries before it takes the next."""
     cards = holdings.views.cards
     drafter = _CaseDrafter(holdings, answers)
-    # A charge passes along a guest's wristbands, so the oldest comes first.
+
+    def order(card: bytes) -> tuple[bool, int, bytes]:
+        """A charge needs what the newest wristband is reimbursed. It passes along the others, from the oldest."""
+        return bool(outgoing_reissues(cards.account(card))), len(cards.predecessors(card)), card
+
     in_doubt = _wristbands_in_doubt(holdings) if only is None else only
-    candidates = sorted(in_doubt, key=lambda card: (len(cards.predecessors(card)), card))
-    for card in track(candidates, "Checking cases"):
+    for card in track(sorted(in_doubt, key=order), "Checking cases"):
         yield from drafter.undo_early_expiry(card)
         yield from drafter.undo_repeated_reissue(card)
         yield from drafter.answer_questions(card)

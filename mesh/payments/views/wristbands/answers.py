@@ -11,7 +11,7 @@ from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.above_cap import above_cap_minor, unseen_minor
-from mesh.payments.views.wristbands.account import Basis, WristbandAccount, index_by_record_read
+from mesh.payments.views.wristbands.account import Basis, WristbandAccount, index_by_record_read, walk_branch
 from mesh.payments.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, build_case, select_branch
 from mesh.payments.views.wristbands.charges import ChargeDraft, draft_transfers
 from mesh.payments.views.wristbands.late_purchases import ancestry
@@ -22,7 +22,13 @@ from mesh.payments.views.wristbands.reimbursements import reimbursable_minor
 from mesh.payments.views.wristbands.reissues import latest_review
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced, guests_cap_minor
-from mesh.payments.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_closure, draft_decision
+from mesh.payments.views.wristbands.resolution import (
+    CannotResolve,
+    DecisionDraft,
+    draft_closure,
+    draft_decision,
+    find_unattributed_taps,
+)
 from mesh.payments.views.wristbands.use_after_block import UseAfterBlock
 from mesh.values import replace
 
@@ -150,6 +156,8 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
         return min(reimbursable_minor(case.account, [tap for tap in taps if tap.written in own]) for own in histories)
 
     records = frozenset(record for branch in case.branches for record in branch.records)
+    if case.guest_branch is None:
+        records |= _debits_after_gaps(source, case)
     # A torn credit is committed after the replacement, but is no finder's. Even if nobody has read it, it may have been
     # on the guest's chip while a clone made the other taps, so it is a history like any other.
     left_out |= {credit.written for credit in case.conflict.late_credits} - case.account.disputed
@@ -164,6 +172,13 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
         if credit.account.balance_minor >= case.account.balance_minor:
             return credit
     return draft_closure(case, config, is_deferred=False)  # An earlier credit is larger.
+
+
+def _debits_after_gaps(source: CaseSource, case: DoubleSpendCase) -> set[bytes]:
+    """Return the spending that may continue any branch, so that the cheapest history does without it."""
+    children = index_by_record_read(case.account.history)
+    taps = (tap for first in find_unattributed_taps(source, case) for tap in walk_branch(first, children))
+    return {tap.written for tap in taps if tap.delta_minor < 0 and tap.operation != MOVED_AWAY}
 
 
 def _finders_taps_on(

@@ -176,6 +176,7 @@ def _credit(
 ) -> CaseDecision:
     """Credit the other branches' spending. Unblocking does so too, because the kept copy still shows that money."""
     others = other_branches(case.account, case.conflict, kept.first_record)
+    others += _named_beyond_branches(case, previous, named or frozenset())
     own = _own_taps(case, kept, others, named) if rules_of(config.rules).disputes_single_taps else frozenset()
     disputed = [tap for tap in others if tap.operation != MOVED_AWAY and tap.written not in own]
     left_of_cap_minor = cap_left_minor(case.account, case.conflict.consumed, _cap_minor(config))
@@ -191,6 +192,15 @@ def _credit(
         seen=frozenset(tap.written for tap in others),
         own=own,
     )
+
+
+def _named_beyond_branches(
+    case: DoubleSpendCase, previous: CaseDecision | None, named: frozenset[bytes]
+) -> list[Transaction]:
+    """Return the disputed taps that a gap separates from every branch, unless they belong to another case."""
+    in_other_cases = case.account.disputed.difference(previous.seen if previous else ())
+    records = named.difference(in_other_cases, *(branch.records for branch in case.branches))
+    return [tap for tap in case.account.counted if tap.written in records]
 
 
 def _credit_bound_minor(disputed: Sequence[Transaction], config: VenueConfig) -> int:
@@ -268,16 +278,16 @@ def _check_unblock(
             ChangeLimits().phrase("Raise the cap with '{} --copy-cap'", "Raise the cap"),
             ", or credit the case and replace the wristband at a till",
         )
-    if (stray := _find_unattributed_tap(source, case)) is not None:
+    if strays := find_unattributed_taps(source, case):
+        place = source.genesis(strays[0].log).certificate.name
         raise CannotResolve(
-            f"some taps of this wristband are missing, so a later tap at {source.genesis(stray.log).certificate.name} "
-            "could belong to any copy. Wait until they have synced, or credit the case and replace the wristband at "
-            "a till"
+            f"some taps of this wristband are missing, so a later tap at {place} could belong to any copy. Wait until "
+            "they have synced, or credit the case and replace the wristband at a till"
         )
 
 
-def _find_unattributed_tap(source: CaseSource, case: DoubleSpendCase) -> Transaction | None:
-    """Find a tap after the double spend that a gap in the history separates from every branch."""
+def find_unattributed_taps(source: CaseSource, case: DoubleSpendCase) -> list[Transaction]:
+    """Find the taps after the double spend that directly follow a gap, which separates them from every branch."""
 
     def record_seq(tap: Transaction) -> int:
         record = read_tap(source, tap).record
@@ -285,9 +295,7 @@ def _find_unattributed_tap(source: CaseSource, case: DoubleSpendCase) -> Transac
 
     written = {BLANK, case.conflict.consumed, *(tap.written for tap in case.account.history)}
     fork_seq = max(map(record_seq, case.conflict.facts))
-    return next(
-        (tap for tap in case.account.counted if tap.consumed not in written and record_seq(tap) > fork_seq), None
-    )
+    return [tap for tap in case.account.counted if tap.consumed not in written and record_seq(tap) > fork_seq]
 
 
 def _check_superseding(

@@ -314,7 +314,10 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
     for adjustment in signed.adjustments if signed else ():
         writes = writes_of(adjustment, taps)
         if adjustment.gap == UNFINISHED_TOP_UP:
-            if torn := festival.counters.deals.get(adjustment.subject):  # A void's deposits have another subject.
+            torn = festival.counters.deals.get(adjustment.subject)  # A void's deposits have another subject.
+            if torn and torn.is_cancelled and festival.venue.knowledge.knows(office, torn.moment):
+                _cancel(festival, adjustment)  # The till returned the money, although after its cutoff.
+            elif torn:
                 festival.counters.credited.add(torn)
         elif writes and all(deal.is_cancelled for deal in writes):
             _cancel(festival, adjustment)
