@@ -8,5 +8,5 @@ the logs, and sells nothing meanwhile. So the format must change whenever the ta
 
 from typing import Final
 
-CHECKPOINT_FORMAT: Final = "25-e70200c05c23"
+CHECKPOINT_FORMAT: Final = "26-d52e57022ab5"
 """The format number, and a digest of its reference tables. That keeps two formats apart even if they share a number."""

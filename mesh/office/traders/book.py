@@ -1,4 +1,4 @@
-"""The managers' records about traders. They are few, so they are read from the managers' logs when they are needed."""
+"""The managers' records about traders."""
 
 import hashlib
 from collections import Counter, defaultdict
@@ -11,9 +11,9 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name, plain_name, same_device_name
-from mesh.core.kinds import SELLING, Lane, Role
+from mesh.core.kinds import SELLING
 from mesh.errors import LocalError
-from mesh.limits import ENTRY_SEQ_MAX, NIGHTS_MAX
+from mesh.limits import NIGHTS_MAX
 from mesh.payments.entries.definition import InvalidEntry
 from mesh.payments.entries.trader import (
     ADJUSTED_STATEMENT,
@@ -92,7 +92,7 @@ class TraderBook:
 
     @staticmethod
     def of(views: DeviceViews) -> TraderBook:
-        """Return a book with only the assignments, without reading any log."""
+        """Return a book with only the assignments. It is cached."""
         records = views.assignments.trusted() if rules_of(views.money_rules()).has_traders else []
         return _cached_book(tuple(records), (), views.venue.bars(), tuple(views.devices.all() if records else ()))
 
@@ -206,12 +206,7 @@ def payment_id(payment: Payment) -> str:
 
 def _read_records(source: Holdings) -> Iterator[tuple[bytes, Record, bool]]:
     """Yield each valid record after its entry id, and whether a revocation has cut it off."""
-    for log_id, genesis in source.geneses.items():
-        if genesis.lane is not Lane.CONTROL or Role.MANAGER not in genesis.certificate.roles:
-            continue
-        for batch in source.batches(log_id, 1, ENTRY_SEQ_MAX):
-            for (_, _, seq, _, _, kind, body), entry_id in zip(batch.fields, batch.ids, strict=True):
-                if (definition := _DEFINITIONS.get(kind)) is not None:
-                    with suppress(InvalidEntry):
-                        record = definition.read_valid(body, genesis, source.views.root)
-                        yield entry_id, record, source.views.trust.is_cut_off(log_id, seq, entry_id)
+    for entry_id, (log_id, seq, kind, body) in source.views.trader_records.items():
+        with suppress(InvalidEntry):
+            record = _DEFINITIONS[kind].read_valid(body, source.geneses[log_id], source.views.root)
+            yield entry_id, record, source.views.trust.is_cut_off(log_id, seq, entry_id)

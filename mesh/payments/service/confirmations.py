@@ -21,13 +21,18 @@ from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
 INTERVAL_S_MIN: Final = 1.0
 INTERVAL_S_PER_DEVICE: Final = 0.05
 """A large venue collects more updates in each entry."""
+_LOST_PER_STEP: Final = 16
+
+
+def confirmation_interval_s(device: Device) -> float:
+    return max(INTERVAL_S_MIN, INTERVAL_S_PER_DEVICE * len(device.devices.all()))
 
 
 async def run_confirmations(device: Device) -> NoReturn:
     """Confirm updates and ticket lists, and announce each ticket that was loaded twice."""
     announced = set[int]()
     while True:
-        await trio.sleep(max(INTERVAL_S_MIN, INTERVAL_S_PER_DEVICE * len(device.devices.all())))
+        await trio.sleep(confirmation_interval_s(device))
         updates = await read_updates(device)
         for update in updates:
             if update.ticket is not None and update.id not in announced:
@@ -48,8 +53,11 @@ async def read_updates(device: Device) -> list[UrgentUpdate]:
             views.urgent_updates.evaluate(card)
         await trio.lowlevel.checkpoint()
         await device.precedence.yield_to_tap()
-    with views.changing:
-        return views.urgent_updates.all()
+    while True:
+        with views.changing:
+            if not views.urgent_updates.evaluate_lost(_LOST_PER_STEP):
+                return views.urgent_updates.all()
+        await device.precedence.end_step()
 
 
 def bars_in_sync(device: Device) -> list[DeviceCertificate]:

@@ -122,6 +122,8 @@ class DeviceViews:
         self.staff = StaffView(decode_staff, self.trust)
         self.stock = StockView(self.trust)
         self.assignments = ManagerRecords(decode_assignment, Assignment.encode, self.trust)
+        self.trader_records: dict[bytes, tuple[bytes, int, Kind, bytes]] = {}
+        """The log id, seq, kind and body of each manager's entry about a trader, by entry id. Not validated."""
         self.takings = TakingsView(self.trust)
         self.unattributed = UnattributedView(self.trust)
         self.vouchers = VouchersView(self.trust, tables)
@@ -138,7 +140,7 @@ class DeviceViews:
         self.backends = BackendsView(self.trust, tables)
         self.tap_durations = TapDurationsView(self.trust, tables)
         self.proofs = PublishedProofsView(root, tables)
-        self.blocks = BlocksView(self.trust)
+        self.blocks = BlocksView(self.trust, tables)
         self.urgent_updates = UrgentUpdatesView(root, self.cards, tables, self.tickets, self.blocks)
         self.list_updates = ListUpdatesView(self.trust, self.sold_out)
         self.confirmations = ConfirmationsView(self.trust, tables)
@@ -284,6 +286,13 @@ def _fold_manager_claim(kind: Kind, views: DeviceViews, entry: _ControlEntry) ->
     views.cards.fold_decision(*entry.with_roles, kind, time_ms=entry.time_ms)
 
 
+def _fold_trader_record(kind: Kind, views: DeviceViews, entry: _ControlEntry) -> None:
+    if Role.MANAGER in entry.author.roles:
+        views.trader_records[entry.id] = entry.log_id, entry.seq, kind, entry.body
+    if kind is Kind.TRADER:
+        views.assignments.fold(*entry.with_roles)
+
+
 def _fold_completion(views: DeviceViews, entry: _ControlEntry) -> None:
     if Role.TILL in entry.author.roles:
         views.cards.fold_top_up_claim(Kind.COMPLETED_TOP_UP, entry.log_id, entry.seq, entry.id, entry.body)
@@ -305,6 +314,7 @@ def _fold_check_response(views: DeviceViews, entry: _ControlEntry) -> None:
 
 type _Folds = dict[int, Callable[[DeviceViews, _ControlEntry], object]]
 
+_TRADER_KINDS: Final = (Kind.TRADER, Kind.TRADER_PAYMENT, Kind.TRADER_STATEMENT, Kind.ADJUSTED_STATEMENT)
 _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.VENUE_CHANGE: lambda views, entry: views.venue.fold(*entry.with_roles),
     Kind.CATALOGUE: lambda views, entry: views.catalogue.fold(*entry.with_roles),
@@ -314,7 +324,7 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     ),
     Kind.STOCK: lambda views, entry: views.stock.fold_delivery(*entry),
     Kind.STOCK_COUNT: lambda views, entry: views.stock.counts.fold(*entry.with_roles),
-    Kind.TRADER: lambda views, entry: views.assignments.fold(*entry.with_roles),
+    **{kind: partial(_fold_trader_record, kind) for kind in _TRADER_KINDS},
     Kind.TAKINGS: lambda views, entry: views.takings.fold(*entry.with_roles),
     Kind.UNATTRIBUTED: lambda views, entry: views.unattributed.fold(*entry.with_roles),
     Kind.BUNDLE_KEY: lambda views, entry: views.bundle_keys.fold(*entry.with_roles),
@@ -326,7 +336,6 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.ALLOWANCE_NOTICE: _fold_allowance_notice,
     Kind.DEVICE: _fold_device,
     Kind.DEVICE_RETURN: lambda views, entry: views.returns.fold(*entry.with_roles),
-    Kind.WRISTBAND_BLOCK: lambda views, entry: views.blocks.fold(*entry.with_roles),
     Kind.BACKEND_REQUEST: lambda views, entry: views.backends.requests.fold(*entry.with_roles),
 }
 _TABLE_FOLDS: Final[_Folds] = {
@@ -340,6 +349,7 @@ _TABLE_FOLDS: Final[_Folds] = {
     Kind.COMPLETED_TOP_UP: _fold_completion,
     Kind.SIGHTING: lambda views, entry: views.cards.fold_sighting(*entry.with_roles),
     Kind.TICKET_LIST: lambda views, entry: views.tickets.fold_list(*entry.with_roles),
+    Kind.WRISTBAND_BLOCK: lambda views, entry: views.blocks.fold(*entry.with_roles),
     Kind.SOLD_OUT: lambda views, entry: views.sold_out.fold(*entry.with_roles, time_ms=entry.time_ms),
     Kind.CARRIED: lambda views, entry: views.carried.fold(entry.body, entry.time_ms, entry.author.serial),
     Kind.DOUBLE_SPEND: lambda views, entry: views.proofs.fold(entry.body),

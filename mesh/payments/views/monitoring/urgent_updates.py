@@ -154,11 +154,16 @@ class UrgentUpdatesView:
         for card in self.stale_wristbands():
             self.evaluate(card)
         of_wristbands = {update.id: update for known in self._evaluated.values() for update in known.updates}
-        while self._stale_lost:
-            card = self._stale_lost.pop()
-            self._lost[card] = tuple(self.of_lost_wristband(card))
+        self.evaluate_lost(len(self._stale_lost))
         lost = (update for card in sorted(self._lost) for update in self._lost[card])
         return [*self._control_updates(), *of_wristbands.values(), *lost]
+
+    def evaluate_lost(self, count: int) -> bool:
+        """Do the work of :meth:`all` for so many lost wristbands in advance. Return True if more remain."""
+        for _ in range(min(count, len(self._stale_lost))):
+            card = self._stale_lost.pop()
+            self._lost[card] = tuple(self.of_lost_wristband(card))
+        return bool(self._stale_lost)
 
     def of_lost_wristband(self, card: bytes) -> Iterator[UrgentUpdate]:
         for block, position in self._blocks.history(card).items():

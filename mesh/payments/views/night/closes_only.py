@@ -21,7 +21,7 @@ type BatchReader = Callable[[bytes, int, int], Iterator[EntryBatch]]
 
 OPENING_ENTRIES: Final = 8
 """The first sale of a money log is nearly always among this many entries."""
-_FOLDED_KINDS: Final = REPLAYED_KINDS | {Kind.CARRIED}
+_FOLDED_KINDS: Final = REPLAYED_KINDS | {Kind.CARRIED, Kind.WRISTBAND_BLOCK}
 _DISTRUST_KINDS: Final = frozenset({Kind.REVOCATION, Kind.FORK_PROOF})
 
 

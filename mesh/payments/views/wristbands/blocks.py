@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from mesh.core.kinds import Role
+from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.wristband_block import WristbandBlock, decode_wristband_block
 from mesh.payments.formats.tap_labels import CONFIRMED_OWNER
@@ -17,12 +18,16 @@ from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.payments.views.wristbands.witnesses import Wristbands
 from mesh.replication.trust import TrustView
 
+type _Row = tuple[bytes, int, bytes, int, bool]
+"""An entry's log id, seq and id, and its block's `blocked_ms` and `is_lifted`."""
+
 
 class BlocksView:
-    def __init__(self, trust: TrustView) -> None:
+    def __init__(self, trust: TrustView, tables: Tables | None = None) -> None:
         self._trust = trust
-        self._entries: dict[bytes, dict[tuple[bytes, int, bytes], WristbandBlock]] = {}
-        """By wristband, and then by log id, seq and entry id."""
+        tables = Tables() if tables is None else tables
+        self._entries: Table[list[_Row]] = tables.open("blocks", decode=lambda rows: [*map(tuple, rows)], cached=True)
+        """By wristband, in order. A season has thousands, which a start must not fold again."""
         self.on_changed: Callable[[bytes], None] = lambda wristband: None
         """Observer of each entry that is added."""
 
@@ -31,7 +36,8 @@ class BlocksView:
         if Role.MANAGER in roles:
             with suppress(PeerError):
                 block = decode_wristband_block(body)
-                self._entries.setdefault(block.wristband, {})[log_id, seq, entry_id] = block
+                row = log_id, seq, entry_id, block.blocked_ms, block.is_lifted
+                self._entries[block.wristband] = sorted({row, *(self._entries.get(block.wristband) or ())})
                 self.on_changed(block.wristband)
 
     def wristbands(self) -> list[bytes]:
@@ -39,8 +45,11 @@ class BlocksView:
 
     def history(self, wristband: bytes) -> dict[WristbandBlock, tuple[bytes, int]]:
         """Return the latest state of each of a wristband's blocks, with the log id and seq of its entry."""
-        entries = sorted(self._entries.get(wristband, {}).items())
-        trusted = {block: entry[:2] for entry, block in entries if not self._trust.is_cut_off(*entry)}
+        trusted = {
+            WristbandBlock(wristband, blocked_ms, is_lifted): (log_id, seq)
+            for log_id, seq, entry_id, blocked_ms, is_lifted in self._entries.get(wristband) or ()
+            if not self._trust.is_cut_off(log_id, seq, entry_id)
+        }
         lifted = {replace(block, is_lifted=False) for block in trusted if block.is_lifted}
         return {block: position for block, position in trusted.items() if block not in lifted}
 
@@ -56,7 +65,7 @@ class BlocksView:
 
     def all_blocked(self, cards: WristbandsView) -> dict[bytes, int]:
         """Return :meth:`blocked_ms` for every blocked wristband, in the order of their ids."""
-        replaced = self._entries.keys() & cards.reissued_cards()  # Following a wristband computes its account.
+        replaced = set(self._entries).intersection(cards.reissued_cards())  # Following one computes its account.
         candidates = sorted({*self._entries, *with_successors(cards, replaced, origin=b"")})
         return {card: time_ms for card in candidates if (time_ms := self.blocked_ms(card, cards)) is not None}
 
