@@ -185,7 +185,7 @@ def _log_fields(listed: _ListedLog, untrusted_from: int | None) -> dict[str, Dis
         "lane": listed.genesis.lane.name,
         "entries": listed.stored.entries,
         "bytes": listed.size_bytes,
-        "heads": [{"seq": b.head.seq, "id": b.head.id.hex()} for b in branches if b.attached],
+        "heads": [{"seq": head.seq, "id": head.id.hex()} for head in listed.stored.heads],
         "forks": len(forked_branches(branches)),
         "islands": sum(not branch.attached for branch in branches),
         "contested_from": untrusted_from,
@@ -196,7 +196,7 @@ def _log_fields(listed: _ListedLog, untrusted_from: int | None) -> dict[str, Dis
 def _log_line(listed: _ListedLog, untrusted_from: int | None) -> str:
     certificate, branches = listed.genesis.certificate, listed.stored.branches
     roles = ", ".join(sorted(role.value for role in certificate.roles))
-    heads = ", ".join(f"{b.head.seq}:{b.head.id.hex()[:12]}" for b in branches if b.attached)
+    heads = ", ".join(f"{head.seq}:{head.id.hex()[:12]}" for head in listed.stored.heads)
     forks, detached = len(forked_branches(branches)), sum(not branch.attached for branch in branches)
     notes = [
         f"{forks} forks" if forks else "",

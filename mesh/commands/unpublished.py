@@ -1,7 +1,7 @@
 """Tell the operator about changes that a command has left unpublished.
 
 Everything that devices must learn is an entry in a log of the office's manager. `--venue` starts a
-:class:`ChangeTracker`, which compares the heads of those logs when the command ends, also after an error. No command
+:class:`ChangeTracker`, which counts those entries again when the command ends, also after an error. No command
 therefore has to remember to report its changes.
 """
 
@@ -25,15 +25,17 @@ _TRACKER_KEY: Final = __name__
 class ChangeTracker:
     def __init__(self, venue: Path) -> None:
         self._venue = venue
-        self._heads, self._had_devices = _read_heads(venue), has_devices(venue)
+        self._entries, self._had_devices = _count_entries(venue), has_devices(venue)
         self._is_pending = False
 
     def has_changes(self) -> bool:
         """Return True if the command has made changes that were neither published nor reported."""
-        return self._is_pending or (self._heads is not None and _read_heads(self._venue) not in (None, self._heads))
+        if self._is_pending:
+            return True
+        return self._entries is not None and _count_entries(self._venue) not in (None, self._entries)
 
     def reset(self, *, is_pending: bool) -> None:
-        self._heads, self._is_pending = _read_heads(self._venue), is_pending
+        self._entries, self._is_pending = _count_entries(self._venue), is_pending
 
     def advice(self, problem: str = "", subject: str = "change") -> str:
         publish, starter = (office_command(self._venue, "venue", name) for name in ("publish", "starter"))
@@ -104,12 +106,12 @@ def _current_tracker() -> ChangeTracker | None:
     return None if context is None else context.meta.get(_TRACKER_KEY)
 
 
-def _read_heads(venue: Path) -> dict[bytes, int] | None:
+def _count_entries(venue: Path) -> int | None:
     """Return None if the store cannot be read, which the command itself reports."""
     path = venue / MANAGER_DIRECTORY / OWN_FILE
     with (
         suppress(TapmeshError, OSError),
         closing(BatchStore(path, Durability.PROCESS, read_only=True, passive=True)) as store,
     ):
-        return {log.log_id: log.held_seq for log in store.logs() if log.held_seq > 0}
+        return store.count_after_geneses()
     return None

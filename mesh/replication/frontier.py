@@ -74,6 +74,13 @@ class Branch:
             self.tips = _thin_tips(self.tips)
 
 
+def attached_heads(branches: Iterable[Branch]) -> list[Position]:
+    """Return the heads of one log's attached branches that no other continues, in ascending order."""
+    attached = [branch for branch in branches if branch.attached]
+    followed = {branch.prev for branch in attached}
+    return sorted(branch.head for branch in attached if branch.head.id not in followed)
+
+
 @dataclass(frozen=True, slots=True)
 class Segment:
     """An inclusive range of seqs on one branch: the unit in which the store is read."""
@@ -109,8 +116,7 @@ class LogState:
         """Return the attached entries that have no stored successor, in ascending order."""
         if len(self.branches) == 1:
             return [branch.head for branch in self.attached()]
-        followed = {branch.prev for branch in self.attached()}
-        return sorted(branch.head for branch in self.attached() if branch.head.id not in followed)
+        return attached_heads(self.branches.values())
 
     @property
     def height(self) -> int | None:

@@ -14,11 +14,11 @@ class ForeignStore(StorageError):
 
 def require_own_store(store: BatchStore, certificate: DeviceCertificate, root: VenueRoot) -> None:
     """Raise :class:`ForeignStore` unless this device signed the logs in own.db. Corrupt logs are left to the loader."""
-    for log in store.logs():
-        if certificate.der in log.genesis or entry_id(log.genesis)[:LOG_ID_BYTES] != log.log_id:
+    for log_id, genesis in store.geneses_without(certificate.der):
+        if entry_id(genesis)[:LOG_ID_BYTES] != log_id:
             continue
         try:
-            author = parse_genesis(log.genesis, root).certificate
+            author = parse_genesis(genesis, root).certificate
         except PeerError as error:
             raise _foreign_store(store, certificate, "a device of another mesh") from error
         if author.log_key != certificate.log_key:
