@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from gateway.settlement.accounting.logs import MANAGER_KINDS, LedgerLog
+from gateway.settlement.accounting.logs import UNVALIDATED_MANAGER_KINDS, VALIDATED_MANAGER_KINDS, LedgerLog
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch
 from mesh.core.fork import ForkProof
@@ -28,22 +28,8 @@ from mesh.payments.views.wristbands.account import ReimbursementClaim
 from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS, TOP_UP_CLAIM_KINDS, decision_claim, top_up_claim
 from mesh.payments.views.wristbands.payouts import EntryPosition
 
-_UNPOSTED_KINDS: Final = frozenset({Kind.WRISTBAND_BLOCK, Kind.SOLD_OUT})
-"""Invalid ones are not quarantined, because earlier versions did not."""
-_LEDGER_KINDS: Final = (
-    frozenset(
-        {
-            Kind.TAP,
-            Kind.ABORT,
-            Kind.BORNE,
-            Kind.REVOCATION,
-            Kind.FORK_PROOF,
-            Kind.CHECK_REQUEST,
-            Kind.SALE,
-            *MANAGER_KINDS,
-        }
-    )
-    - _UNPOSTED_KINDS
+_LEDGER_KINDS: Final = VALIDATED_MANAGER_KINDS.union(
+    {Kind.TAP, Kind.ABORT, Kind.BORNE, Kind.REVOCATION, Kind.FORK_PROOF, Kind.CHECK_REQUEST, Kind.SALE}
 )
 """The entry kinds that affect postings or the service's responses."""
 
@@ -103,7 +89,7 @@ def classify_entries(log: LedgerLog, entries: Iterable[tuple[int, bytes, int, by
         elif kind in PAYOUT_KINDS:
             if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
                 contents.payouts.append((seq, entry_id, kind, body))
-        elif kind in _UNPOSTED_KINDS and log.lane is Lane.CONTROL:
+        elif kind in UNVALIDATED_MANAGER_KINDS and log.lane is Lane.CONTROL:
             contents.manager_entries.append((seq, entry_id, kind, body))
         elif kind == Kind.APPROVAL_RELEASE:
             with suppress(InvalidEntry):
@@ -121,7 +107,7 @@ def classify_entries(log: LedgerLog, entries: Iterable[tuple[int, bytes, int, by
             except InvalidEntry as error:
                 contents.quarantined.append((seq, entry_id, str(error)))
             else:
-                if kind in MANAGER_KINDS:
+                if kind in VALIDATED_MANAGER_KINDS:
                     contents.manager_entries.append((seq, entry_id, kind, body))
                 _classify_body(log, contents, (seq, entry_id), kind, parsed)
     _classify_taps(log, contents, taps)

@@ -37,9 +37,10 @@ from mesh.payments.views.wristbands.blocks import BlocksView
 from mesh.payments.views.wristbands.uncorroborated import corroborated_history
 from mesh.replication.trust import TrustView
 
-MANAGER_KINDS: Final = frozenset(
-    {Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK, Kind.STOCK_COUNT, Kind.WRISTBAND_BLOCK, Kind.SOLD_OUT}
-)
+VALIDATED_MANAGER_KINDS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK, Kind.STOCK_COUNT})
+UNVALIDATED_MANAGER_KINDS: Final = frozenset({Kind.WRISTBAND_BLOCK, Kind.SOLD_OUT})
+"""Invalid ones are not quarantined, because earlier versions did not."""
+MANAGER_KINDS: Final = VALIDATED_MANAGER_KINDS | UNVALIDATED_MANAGER_KINDS
 """The entry kinds that managers publish. They are rare, so the ledger rereads them at every start."""
 
 

@@ -14,7 +14,7 @@ from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.fields import UINT32_MAX
 from mesh.payments.entries.sold_out import SoldOutSwitch, decode_sold_out
-from mesh.payments.views.config.document import VenueConfigView
+from mesh.payments.views.config.document import VenueConfig, VenueConfigView
 from mesh.replication.trust import TrustView
 
 _PRODUCT_BYTES: Final = 4
@@ -48,6 +48,8 @@ class SoldOutView:
         self._in_force: dict[int, SignedSwitch] = {}
         self._trust_version: int | None = None
         """That for which `_in_force` is valid."""
+        self._products: tuple[VenueConfig | None, frozenset[int]] | None = None
+        """The result of :meth:`products` for `_in_force` and this configuration."""
 
     def fold(
         self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes, *, time_ms: int
@@ -67,9 +69,12 @@ class SoldOutView:
     def products(self) -> frozenset[int]:
         """Return the numbers of the products that cannot be ordered."""
         config = self._config.document()
-        states = dict(() if config is None else config.sold_out_switches)
-        states |= {product: row.is_sold_out for product, row in self._evaluate().items()}
-        return frozenset(product for product, is_sold_out in states.items() if is_sold_out)
+        in_force = self._evaluate()
+        if self._products is None or self._products[0] is not config:
+            states = dict(() if config is None else config.sold_out_switches)
+            states |= {product: row.is_sold_out for product, row in in_force.items()}
+            self._products = config, frozenset(product for product, is_sold_out in states.items() if is_sold_out)
+        return self._products[1]
 
     def in_force(self) -> list[SignedSwitch]:
         """Return the winning entry of each product that has one, by product."""
@@ -91,6 +96,7 @@ class SoldOutView:
             if any(map(self._is_cut_off, rows)):
                 rows = sorted(row for _, row in self._all.items() if not self._is_cut_off(row))
             self._in_force, self._trust_version = {row.product: row for row in rows}, self._trust.version
+            self._products = None
         return self._in_force
 
     def _is_cut_off(self, row: SignedSwitch) -> bool:
