@@ -5,24 +5,20 @@ only the heads that no other genesis lists, usually one, and its nonce has the l
 those, and so do the members of a chained mesh, who have one chain for each lane.
 """
 
-from collections.abc import Iterable
+from enum import Enum, auto
 
-from mesh.core.certificate import DeviceCertificate
-from mesh.core.chain import Genesis, KnownHead
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.chain import EntryBatch, Genesis, KnownHead, parse_genesis
 from mesh.core.kinds import Lane, Role
 from mesh.core.log_flags import stated_log_number
 from mesh.limits import CHAINED_HEADS_MAX
+
+type LogOrder = tuple[int, int, bytes]
 
 
 def is_office(device: DeviceCertificate) -> bool:
     """Return True for a manager without other roles. It signs no taps, whose aborts rest on a full list of logs."""
     return device.roles == {Role.MANAGER}
-
-
-def unlisted_heads(heads: Iterable[KnownHead], geneses: Iterable[Genesis]) -> list[KnownHead]:
-    """Return the heads that none of `geneses` lists, in their order."""
-    listed = {head.id for genesis in geneses for head in genesis.known_heads}
-    return [head for head in heads if head.id not in listed]
 
 
 def is_successor(genesis: Genesis, log_id: bytes, earlier: Genesis) -> bool:
@@ -41,7 +37,7 @@ def log_number(genesis: Genesis) -> int:
     return len(genesis.known_heads) if stated is None else stated
 
 
-def log_order(genesis: Genesis) -> tuple[int, int, bytes]:
+def log_order(genesis: Genesis) -> LogOrder:
     """Return the key that sorts one author's logs, oldest first, whichever of them are missing.
 
     The clock only breaks ties, which arise when the author is restored from a backup.
@@ -49,29 +45,59 @@ def log_order(genesis: Genesis) -> tuple[int, int, bytes]:
     return log_number(genesis), genesis.time_ms, genesis.nonce
 
 
-class Lineage:
-    """A member's own logs, including those that peers have returned. One thread may record while another asks."""
+class Listing(Enum):
+    """The heads that a new genesis lists."""
 
-    def __init__(self, *, is_chained: bool) -> None:
-        self._is_chained = is_chained
+    ALL = auto()
+    UNLISTED = auto()
+    """Those that no genesis lists, which makes one chain."""
+    UNLISTED_IN_LANE = auto()
+    """Likewise with one chain for each lane."""
+
+
+class Lineage:
+    """An author's own logs, including those that peers have returned. It numbers and links the next one."""
+
+    def __init__(self, root: VenueRoot, listing: Listing) -> None:
+        self._root, self._listing = root, listing
         self._logs: dict[bytes, tuple[Genesis, KnownHead]] = {}
-        self._newest: dict[Lane, Genesis] = {}
-        self.next_number = 0
+        self._listed_ids: set[bytes] = set()
+        self._newest: dict[Lane, LogOrder] = {}
+
+    @property
+    def next_number(self) -> int:
+        return max((number + 1 for number, _, _ in self._newest.values()), default=0)
 
     def record(self, genesis: Genesis, head: KnownHead) -> None:
-        self.next_number = max(self.next_number, log_number(genesis) + 1)
-        self._newest[genesis.lane] = max(genesis, self._newest.get(genesis.lane, genesis), key=log_order)
-        self._logs[head.log_id] = genesis, head
+        """Add a log, or advance its head."""
+        if (known := self._logs.get(head.log_id)) is None:
+            order = log_order(genesis)
+            self._newest[genesis.lane] = max(order, self._newest.get(genesis.lane, order))
+            self._listed_ids.update(listed.id for listed in genesis.known_heads)
+        if known is None or known[1].seq <= head.seq:
+            self._logs[head.log_id] = genesis, head
+
+    def record_batch(self, batch: EntryBatch) -> None:
+        """Record a batch that begins a log, or continues a recorded one."""
+        genesis = self._logs[batch.log_id][0] if batch.first_seq else parse_genesis(batch.entries[0], self._root)
+        self.record(genesis, KnownHead(batch.log_id, batch.last_seq, batch.tip_id))
 
     def is_newest(self, log_id: bytes) -> bool:
         """Return True if a recorded log is the last of its lane."""
         genesis, _ = self._logs[log_id]
-        return genesis == self._newest[genesis.lane]
+        return log_order(genesis) == self._newest[genesis.lane]
 
     def predecessors(self, lane: Lane) -> list[KnownHead]:
         """Return the heads for a new genesis, oldest first. Any that do not fit are left to the next one."""
-        logs = sorted(self._logs.copy().values(), key=lambda log: log_order(log[0]))
-        if not self._is_chained:
-            return [head for _, head in logs]
-        heads = (head for genesis, head in logs if genesis.lane is lane)
-        return unlisted_heads(heads, (genesis for genesis, _ in logs))[-CHAINED_HEADS_MAX:]
+        logs = list(self._logs.values())
+        if self._listing is not Listing.ALL:
+            logs = [(genesis, head) for genesis, head in logs if head.id not in self._listed_ids]
+        if self._listing is Listing.UNLISTED_IN_LANE:
+            logs = [(genesis, head) for genesis, head in logs if genesis.lane is lane]
+        heads = [head for _, head in sorted(logs, key=lambda log: log_order(log[0]))]
+        return heads if self._listing is Listing.ALL else heads[-CHAINED_HEADS_MAX:]
+
+
+def office_lineage(device: DeviceCertificate, root: VenueRoot) -> Lineage | None:
+    """Return an empty lineage for an office's manager, and None for any other device of a venue."""
+    return Lineage(root, Listing.UNLISTED) if is_office(device) else None

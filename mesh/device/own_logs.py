@@ -14,8 +14,8 @@ from typing import Final, Literal
 from mesh.core.chain import NONCE_BYTES, EntryBatch, Genesis, KnownHead, encode_genesis, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.core.kinds import Kind, Lane
-from mesh.core.lineage import Lineage, log_number, unlisted_heads
-from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, numbered_nonce, with_prefix
+from mesh.core.lineage import Lineage
+from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, is_decision_log, numbered_nonce, with_prefix
 from mesh.ports import EntrySigner
 
 ACKNOWLEDGEMENTS: Final = "acknowledgements"
@@ -60,16 +60,17 @@ class RecoveredLogs:
 class OpenLogs:
     """The current log of each slot. The caller must hold a lock from :meth:`sign` to :meth:`committed`."""
 
-    def __init__(self, certificate: bytes, signer: EntrySigner, earlier: Iterable[KnownHead]) -> None:
+    def __init__(
+        self, certificate: bytes, signer: EntrySigner, earlier: Iterable[KnownHead], lineage: Lineage | None = None
+    ) -> None:
         """`certificate` is the device's own, as DER; `earlier` are the heads of the logs of its earlier processes."""
         self.earlier = list(earlier)
         self.heads: dict[LogSlot, KnownHead] = {}
         """The last committed entry of each slot."""
-        self.lineage: Lineage | None = None
-        """If set, it numbers each new log and chooses the heads that its genesis lists."""
-        self.next_number: int | None = None
-        """The number of the next log, after :meth:`chain_to`."""
-        self._newest_heads: list[KnownHead] = []
+        self.lineage = lineage
+        """If set, it numbers each new log and chooses the heads that its genesis lists. Fill it with :meth:`record`."""
+        self._is_overtaken = False
+        """True if decisions that were signed elsewhere have arrived since the control log was opened."""
         self._nonce_prefixes: dict[LogSlot, bytes] = {}
         self._recovered = RecoveredLogs()
         self._geneses: dict[LogSlot, KnownHead] = {}
@@ -79,16 +80,24 @@ class OpenLogs:
         """By slot: the ids of the logs that a pre-signed genesis lists, and that genesis."""
 
     def set_nonce_prefix(self, slot: LogSlot, prefix: bytes) -> None:
-        """Begin the nonce of the slot's further logs with the application's bytes, unless `lineage` numbers them."""
+        """Begin the nonce of the slot's further logs with the application's bytes."""
         if prefix != self._nonce_prefixes.get(slot):
             self._nonce_prefixes[slot] = prefix
             self._prepared.pop(slot, None)
 
-    def chain_to(self, newest: Mapping[KnownHead, Genesis]) -> None:
-        """Number further logs, and list only what the `newest` earlier ones do not. Those lead to all the others."""
-        self._newest_heads = list(newest)
-        self.earlier = unlisted_heads(newest, newest.values())
-        self.next_number = max(map(log_number, newest.values()), default=-1) + 1
+    def record(self, genesis: Genesis, head: KnownHead) -> None:
+        """Tell `lineage` of entries that this process did not sign: stored earlier, or returned by a peer."""
+        assert self.lineage is not None
+        self.lineage.record(genesis, head)
+        self._is_overtaken |= Lane.CONTROL in self.heads and is_decision_log(genesis)
+
+    def follow_returned(self) -> None:
+        """Make further decisions follow those that peers have returned, so that a cutoff after them keeps both.
+
+        Call it only between actions, because some bodies name the log that was open when they were drafted.
+        """
+        if self._is_overtaken:
+            self.finish(Lane.CONTROL)
 
     def take_over(self, previous: OpenLogs) -> None:
         """Continue the chained logs that this process had open when it last used the device, if the store ends there.
@@ -98,9 +107,10 @@ class OpenLogs:
         only the signer that opened a log continues it, and never at a seq that it has signed.
         """
         open_heads = set(previous.heads.values())
-        if open_heads and open_heads == set(self._newest_heads[-len(open_heads) :]) and not self.heads:
-            self.earlier, self.heads, self._geneses = previous.earlier, previous.heads, previous._geneses
-            self._signer = previous._signer
+        if self.lineage is None or self.heads or previous._is_overtaken or not open_heads:
+            return
+        if open_heads.issubset(self.earlier) and open_heads.issuperset(self.lineage.predecessors(Lane.CONTROL)):
+            self.earlier, self.heads, self._signer = previous.earlier, previous.heads, previous._signer
 
     def recover(self, recovered: RecoveredLogs) -> None:
         """List the logs that peers have returned in each money genesis, so that further money entries follow them."""
@@ -114,29 +124,24 @@ class OpenLogs:
         """Sign a log's genesis in advance. It is stored with the first entry, so an unused log costs no quota."""
         if slot in self.heads:
             return
+        lane = slot if isinstance(slot, Lane) else Lane.CONTROL
+        known = self._all_heads(slot) if self.lineage is None else self.lineage.predecessors(lane)
+        log_ids = [head.log_id for head in known]
+        # Sign again if a log was opened since: two logs that do not name each other look like two machines.
+        if slot not in self._prepared or self._prepared[slot][0] != log_ids:
+            nonce = with_prefix(self._nonce_prefixes.get(slot, b""), random_bytes(NONCE_BYTES))
+            if self.lineage is not None:
+                nonce = numbered_nonce(nonce, self.lineage.next_number)
+            body = encode_genesis(self._certificate, nonce, lane, known)
+            self._prepared[slot] = log_ids, self._sign_genesis(max(0, time_ms), body)
+
+    def _all_heads(self, slot: LogSlot) -> list[KnownHead]:
         heads = self.heads
         if slot in {ACKNOWLEDGEMENTS, Lane.TELEMETRY} and Lane.CONTROL in heads:
             # A genesis that lists an END entry marks a restart, but acknowledgements and heartbeats follow a close.
             heads = heads | {Lane.CONTROL: self._geneses[Lane.CONTROL]}
         known = [*self.earlier, *heads.values()]
-        if slot is Lane.MONEY:
-            known = self._recovered.merge_into(known)
-        log_ids = [head.log_id for head in known]
-        # Sign again if a log was opened since: two logs that do not name each other look like two machines.
-        if slot not in self._prepared or self._prepared[slot][0] != log_ids:
-            body = self._genesis_body(random_bytes(NONCE_BYTES), slot, known)
-            self._prepared[slot] = log_ids, self._sign_genesis(max(0, time_ms), body)
-
-    def _genesis_body(self, random_nonce: bytes, slot: LogSlot, known: Sequence[KnownHead]) -> bytes:
-        lane = slot if isinstance(slot, Lane) else Lane.CONTROL
-        if self.lineage is None:
-            nonce = with_prefix(self._nonce_prefixes.get(slot, b""), random_nonce)
-            if self.next_number is not None:
-                nonce = numbered_nonce(nonce, self.next_number)
-        else:
-            known = self.lineage.predecessors(lane)
-            nonce = numbered_nonce(random_nonce, self.lineage.next_number)
-        return encode_genesis(self._certificate, nonce, lane, known)
+        return self._recovered.merge_into(known) if slot is Lane.MONEY else known
 
     def sign(
         self, drafts: Sequence[EntryDraft], time_ms: int, random_bytes: Callable[[int], bytes]
@@ -189,5 +194,7 @@ class OpenLogs:
             self.heads[slot] = KnownHead(batch.log_id, batch.last_seq, batch.tip_id)
             if batch.first_seq == 0:
                 self._geneses[slot] = KnownHead(batch.log_id, 0, batch.ids[0])
-                if self.next_number is not None:
-                    self.next_number += 1
+                if slot is Lane.CONTROL:
+                    self._is_overtaken = False
+            if self.lineage is not None:
+                self.lineage.record_batch(batch)

@@ -11,7 +11,7 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import KEY_GRANT_KIND, Kind, Lane
-from mesh.core.lineage import Lineage
+from mesh.core.lineage import Lineage, Listing
 from mesh.core.tables import Tables
 from mesh.device.own_logs import EntryDraft
 from mesh.node.appender import Appender
@@ -55,9 +55,10 @@ class IndexHost(Host):
             zone=_ZONE,
             runtime=SYSTEM_RUNTIME,
         )
-        self._lineage = self._logs.open.lineage = Lineage(is_chained=identity.root.is_chained)
+        listing = Listing.UNLISTED_IN_LANE if identity.root.is_chained else Listing.ALL
+        lineage = self._logs.open.lineage = Lineage(identity.root, listing)
         self.calls = make_calls(identity.certificate.name)
-        self.appender = Appender(self, self._lineage, self.index.retired)
+        self.appender = Appender(self, lineage, self.index.retired)
         self.errors, self.confirmations = LastErrors(), Confirmations(self)
         self.gaps = GapFinder(self.node.frontier, self.index)
         self._is_log_confidential = False
@@ -94,13 +95,14 @@ class IndexHost(Host):
 
     def _on_accepted(self, accepted: events.Accepted) -> None:
         super()._on_accepted(accepted)
-        self._record_if_own(accepted.run.log_id)
+        if not accepted.on_disk:
+            self._record_if_own(accepted.run.log_id)
         self.recent_authors.add(accepted.genesis.certificate.serial)
 
     def _record_if_own(self, log_id: bytes) -> None:
         log = self.node.frontier.logs[log_id]
         if log.genesis.certificate.serial == self.certificate.serial and (head := max(log.heads(), default=None)):
-            self._lineage.record(log.genesis, KnownHead(log_id, head.seq, head.id))
+            self._logs.unrecorded[log_id] = log.genesis, KnownHead(log_id, head.seq, head.id)
 
     async def append_control(self, drafts: Sequence[EntryDraft]) -> AppendResult:
         """Append control entries. Key entries get logs of their own, since the others are encrypted with a secret."""

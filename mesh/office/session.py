@@ -38,6 +38,7 @@ class Loan:
             if self.has_ended:
                 raise NotLent
             try:
+                await self._manager.with_pen(LogWriter.follow_returned)
                 return await action(self._manager)
             except StorageError:
                 self.has_ended = True

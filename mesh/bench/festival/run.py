@@ -22,7 +22,7 @@ from mesh.bench.festival.night import measure_dashboard, measure_night
 from mesh.bench.festival.phone import measure_phone
 from mesh.bench.festival.programs import InvalidMeasurement, run_command
 from mesh.bench.festival.running_office import copy_synced_office
-from mesh.bench.festival.season import SALES_PER_ACTION, measure_season
+from mesh.bench.festival.season import measure_season
 from mesh.bench.festival.spare import measure_spare
 from mesh.bench.festival.table import CLONE_ROWS, Figures, Row
 from mesh.bench.machine import describe_machine
@@ -116,7 +116,7 @@ class FestivalBenchmark:
             case Row.SEASON:
                 with self._copy(DeviceName.BAR) as copy:
                     copy_synced_office(self._stores(), copy)
-                    return trio.run(measure_season, copy, self._size.sales // SALES_PER_ACTION)
+                    return trio.run(measure_season, copy, self._size)
             case Row.SYNC:
                 return _measure_sync(self._size, self._report)
             case Row.TAP:

@@ -10,41 +10,46 @@ from dataclasses import dataclass
 from itertools import batched, cycle, islice
 from pathlib import Path
 from statistics import median
-from typing import Final, NamedTuple
+from typing import Final
 
 import trio
 
 from mesh.bench.festival.clones.link import Link, Speed
-from mesh.bench.festival.layout import DeviceName, FestivalDirectory
+from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
 from mesh.bench.festival.programs import InvalidMeasurement, Program, open_programs, run_command
 from mesh.bench.festival.running_office import RunningOffice
 from mesh.bench.festival.table import Figures
 from mesh.bench.festival.venue import PRODUCTS
-from mesh.core.chain import KnownHead
+from mesh.core.chain import KnownHead, parse_genesis
 from mesh.core.kinds import Kind, Lane
+from mesh.core.lineage import Lineage, Listing
 from mesh.demo.event import LOOPBACK
 from mesh.demo.processes import event
 from mesh.office.manager import open_manager
 from mesh.payments.entries.sold_out import SoldOutSwitch
 from mesh.payments.entries.wristband_block import WristbandBlock
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
-from mesh.shell.identity.keys import load_identity
+from mesh.shell.identity.keys import load_identity, read_device_certificates
 from mesh.shell.storage.own_logs import OwnLogs
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.shell.system.clock import unix_ms
 
-SALES_PER_ACTION: Final = 40
-"""The reference festival gets a season of 10,000 actions."""
+_ACTIONS: Final = 10_000
+_SALES_PER_ACTION_MIN: Final = 4
+"""A small festival gets a shorter season, because it has too few wristbands to block."""
 ACTIONS_PER_COMMAND: Final = 5
 _PAIRS: Final = 3
 """Each measurement has this many blocks and as many switches. It is odd, so that the product ends up on sale."""
 _LAN: Final = Speed(kbit_per_s=100_000, round_trip_s=0)
+_SETTLE_S: Final = 6.0
+"""Long enough for the bar's confirmation, or for the round that follows without one. It has four keepalives."""
 _SWITCHED: Final = PRODUCTS[0].number
 """The measurements switch this product, and the season switches the others."""
 
 
-async def measure_season(directory: FestivalDirectory, actions: int) -> Figures:
+async def measure_season(directory: FestivalDirectory, size: FestivalSize) -> Figures:
     """Needs a copy with the bar, and an office that has followed the festival."""
+    actions = min(_ACTIONS, size.sales // _SALES_PER_ACTION_MIN)
     async with open_manager(directory.office) as manager:
         wristbands = sorted(manager.cards.known_cards() - {*manager.cards.case_candidates()})
         await manager.checkpoints.wait_until_saved()
@@ -60,13 +65,19 @@ async def measure_season(directory: FestivalDirectory, actions: int) -> Figures:
 
 def write_season(manager: Path, wristbands: Sequence[bytes], actions: int) -> None:
     """Append that many actions to the logs of a manager that is not open."""
+    root, _ = read_device_certificates(manager)
+    lineage = Lineage(root, Listing.UNLISTED)
     with closing(BatchStore(manager / OWN_FILE, Durability.PROCESS)) as store:
-        heads = [KnownHead(log.log_id, log.branches[0].head.seq, log.branches[0].head.id) for log in store.logs()]
+        for log in store.logs():
+            head = log.branches[0].head
+            lineage.record(parse_genesis(log.genesis, root), KnownHead(log.log_id, head.seq, head.id))
         for command, *in_office in batched(islice(_actions(wristbands), actions), ACTIONS_PER_COMMAND):
             for entries in filter(None, ([command], in_office)):
-                with OwnLogs(load_identity(manager), store, heads).writer() as writer:
-                    *_, last = (writer.append(Lane.CONTROL, kind, body) for kind, body in entries)
-                heads.append(KnownHead(last.log_id, last.seq, last.id))
+                process = OwnLogs(load_identity(manager), store, ())
+                process.open.lineage = lineage
+                with process.writer() as writer:
+                    for kind, body in entries:
+                        writer.append(Lane.CONTROL, kind, body)
 
 
 def _actions(wristbands: Sequence[bytes]) -> Iterator[tuple[Kind, bytes]]:
@@ -91,11 +102,15 @@ async def _measure_actions(directory: FestivalDirectory, wristbands: Sequence[by
         link = Link(await reader.port("ready"), _LAN)
         peer = f"--peer={LOOPBACK}:{await link.listen(nursery)}"
         link.bring_up()
-        desk = _HelpDesk(await RunningOffice.start(programs, peer), reader, link)
+        desk = _HelpDesk(await RunningOffice.start(programs, peer), reader)
         await desk.switch(is_sold_out=True)  # This waits until the bar has the season, and opens the office's log.
-        costs: list[_Cost] = []
+        await trio.sleep(_SETTLE_S)
+        idle_bytes_per_s = median([await _measure_idle_rate(link) for _ in range(3)])
+        began_s, began_bytes, costs_cpu_s = trio.current_time(), link.ip_bytes, list[float]()
         for count, number in enumerate(in_browser):
-            costs += (await desk.block(number), await desk.switch(is_sold_out=count % 2 == 1))
+            costs_cpu_s += (await desk.block(number), await desk.switch(is_sold_out=count % 2 == 1))
+        await trio.sleep(_SETTLE_S)
+        action_bytes = link.ip_bytes - began_bytes - idle_bytes_per_s * (trio.current_time() - began_s)
         before = desk.office.program.usage()
         await desk.office.show("/lists")
         page_cpu_s = desk.office.program.usage().cpu_s - before.cpu_s
@@ -106,42 +121,45 @@ async def _measure_actions(directory: FestivalDirectory, wristbands: Sequence[by
             raise InvalidMeasurement(f"'cases block' failed: {result.stderr}")
         status = await reader.until(event("status"), "its status", since=await reader.child.send_line("status"))
         reader_mb = reader.usage().peak_mb
+        await reader.quit()
+        restart_cpu_s = (await programs.reader(DeviceName.BAR)).usage().cpu_s
         nursery.cancel_scope.cancel()
     return {
-        "cpu_s": round(median(cost.cpu_s for cost in costs), 3),
-        "kb": round(median(cost.ip_bytes for cost in costs) / 1000, 2),
+        "cpu_s": round(median(costs_cpu_s), 3),
+        "kb": round(action_bytes / len(costs_cpu_s) / 1000, 2),
+        "idle_kb_per_s": round(idle_bytes_per_s / 1000, 2),
         "page_cpu_s": round(page_cpu_s, 2),
         "command_cpu_s": usage.cpu_s,
         "reader_mb": reader_mb,
+        "restart_cpu_s": restart_cpu_s,
         "reader_entries": status["entries"],
     }
 
 
-class _Cost(NamedTuple):
-    cpu_s: float
-    """The office's."""
-    ip_bytes: int
-    """Between the office and the bar, in both directions."""
+async def _measure_idle_rate(link: Link) -> float:
+    """Return the bytes per second between the office and the bar, in both directions."""
+    began_s, began_bytes = trio.current_time(), link.ip_bytes
+    await trio.sleep(_SETTLE_S)
+    return (link.ip_bytes - began_bytes) / (trio.current_time() - began_s)
 
 
 @dataclass(frozen=True, slots=True)
 class _HelpDesk:
     office: RunningOffice
     reader: Program
-    link: Link
 
-    async def block(self, number: str) -> _Cost:
+    async def block(self, number: str) -> float:
         return await self._act("/wristbands/block", f"number={number}", "is blocked")
 
-    async def switch(self, *, is_sold_out: bool) -> _Cost:
+    async def switch(self, *, is_sold_out: bool) -> float:
         field = "sell_out" if is_sold_out else "bring_back"
         return await self._act("/lists/sold-out", f"{field}={_SWITCHED}", "once it has synced")
 
-    async def _act(self, route: str, fields: str, expected: str) -> _Cost:
-        """An action ends when both programs are idle again. Medians leave out the office's periodic work."""
-        before, sent_bytes = self.office.program.usage(), self.link.ip_bytes
+    async def _act(self, route: str, fields: str, expected: str) -> float:
+        """Return the office's CPU time until both programs are idle again. Medians leave out its periodic work."""
+        before = self.office.program.usage()
         if expected not in await self.office.submit(route, fields):
             raise InvalidMeasurement(f"the office refused {route} with {fields}")
         await self.reader.until_idle()
         await self.office.program.until_idle()
-        return _Cost(self.office.program.usage().cpu_s - before.cpu_s, self.link.ip_bytes - sent_bytes)
+        return self.office.program.usage().cpu_s - before.cpu_s

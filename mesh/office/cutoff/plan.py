@@ -16,7 +16,7 @@ from enum import Enum
 from mesh.core.chain import KnownHead
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
 from mesh.core.lineage import log_number
-from mesh.core.log_flags import stated_log_number
+from mesh.core.log_flags import is_decision_log, stated_log_number
 from mesh.errors import LocalError
 from mesh.limits import REVOCATION_CUT_LOGS_MAX
 from mesh.office.cutoff.history import DeviceHistory, LogHistory
@@ -81,7 +81,7 @@ class CutoffPlan:
     lacking: int = 0
     """The number of entries that are known to exist, but are neither stored nor covered."""
     unordered: tuple[KnownHead, ...] = ()
-    """Excluded money entries that are dated before the cutoff. Each is the last such entry of its log."""
+    """Excluded money entries and decisions that are dated before the cutoff. Each is the last such of its log."""
     by_clock: int = 0
     """The number of money entries that are covered only because of their timestamps."""
     forked: int = 0
@@ -158,7 +158,8 @@ def _plan_moments(history: DeviceHistory, named: Cutoff, current: Cutoff | None)
     by_clock = sum(max(0, _seq(cutoff, log.log_id) - max(0, _seq(linked, log.log_id))) for log in money)
     left_out = _drop_excess(history, cutoff, named)
     until_ms = max((moment.time_ms for moment in moments), default=0)
-    unordered = [head for log in money if log.log_id not in named for head in _dated_before(log, cutoff, until_ms)]
+    weighty = [log for log in history.oldest_first() if log.is_money or is_decision_log(log.genesis)]
+    unordered = [head for log in weighty if log.log_id not in named for head in _dated_before(log, cutoff, until_ms)]
     return CutoffPlan(cutoff, left_out, _count_unstored(history, cutoff), 0, tuple(unordered), by_clock)
 
 

@@ -4,10 +4,10 @@ A device that has lost the end of own.db gets its entries back by ordinary repli
 stored in replica.db, and the lost end of a log in own.db becomes a branch that continues the first one.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 
-from mesh.core.chain import KnownHead
+from mesh.core.chain import Genesis, KnownHead
 from mesh.core.kinds import Lane
 from mesh.device.own_logs import RecoveredLogs
 from mesh.payments.views.sales.log_order import money_logs
@@ -27,6 +27,11 @@ def head_of(log: LogState) -> KnownHead:
     """Return the last entry up to which a log is stored without a gap."""
     head = main_branches(log)[-1].head
     return KnownHead(log.log_id, head.seq, head.id)
+
+
+def signed_heads(logs: Iterable[LogState], serial: int) -> Iterator[tuple[Genesis, KnownHead]]:
+    """Yield the genesis and :func:`head_of` each of the logs that the device with this serial number signed."""
+    return ((log.genesis, head_of(log)) for log in logs if log.genesis.certificate.serial == serial)
 
 
 def returned_branches(log: LogState, *, is_in_own_store: bool) -> list[Branch]:

@@ -7,7 +7,7 @@ own history, and the hooks that status reports need.
 import math
 import threading
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -23,6 +23,7 @@ from mesh.core.tables import Tables
 from mesh.errors import LocalError
 from mesh.limits import QUOTA_STOP_SHARE
 from mesh.payments.device.closing import ReaderNight
+from mesh.payments.device.history import signed_heads
 from mesh.payments.device.neighbours import Neighbours
 from mesh.payments.device.nonces import LogNonces
 from mesh.payments.device.proofs import SignedTap, find_signed_tap
@@ -45,6 +46,7 @@ from mesh.payments.views.wristbands.evidence import DoubleSpendProof
 from mesh.payments.views.wristbands.standing import Conflict, TapRef
 from mesh.replication import events
 from mesh.replication.close_reasons import FAILURES, Cause, CloseReason
+from mesh.replication.frontier import LogState
 from mesh.shell.devices.host import Host, RebuildCallback, open_host
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
@@ -127,6 +129,8 @@ class Device(Host):
         self.faults = Faults()
         self.heard: Callable[[EntryBatch], None] = lambda batch: None
         """Callback for each batch received from elsewhere; not called for batches loaded at startup."""
+        self.on_appended: Callable[[EntryBatch], None] = lambda batch: None
+        """Likewise for each batch that this process has signed."""
         self.upstreams: Callable[[], Awaitable[Sequence[UpstreamHealth]]] | None = None
         """Status hook, set by the forwarder: returns the health of each upstream."""
         self.ledger_releases: dict[bytes, Release] = {}
@@ -275,7 +279,9 @@ class Device(Host):
             author, time_ms = accepted.genesis.certificate.serial, batch.fields[-1][TIME_MS]
             self.neighbours.on_entry(author, time_ms, self.surroundings.unix_ms(), trio.current_time())
         super()._on_accepted(accepted)
-        if not accepted.on_disk:
+        if accepted.on_disk:
+            self.on_appended(batch)
+        else:
             self._note_received(batch.log_id, batch)
 
     def _on_relabel(self, effect: events.Relabel) -> None:
@@ -284,9 +290,15 @@ class Device(Host):
 
     def _note_received(self, log_id: bytes, batch: EntryBatch | None = None) -> None:
         """Follow the device's own entries that peers return. Each may cost a new money log, within half the quota."""
+        self._extend_lineage([self.node.frontier.logs[log_id]])
         must_follow = self.history.note_received(log_id, batch) and self.follows_history()
         if must_follow and self.usage(Lane.MONEY).share < _RECOVERY_QUOTA_SHARE_MAX:
             self._logs.recovered = self.history.recovered
+
+    def _extend_lineage(self, logs: Iterable[LogState]) -> None:
+        if self._logs.open.lineage is not None:
+            for genesis, head in signed_heads(logs, self.certificate.serial):
+                self._logs.unrecorded[head.log_id] = genesis, head
 
     async def _read_taps(self, taps: Sequence[TapRef]) -> dict[TapRef, SignedTap]:
         """Read the signed entries of `taps`, with at most one visit to each store."""
@@ -307,6 +319,7 @@ class Device(Host):
         effects = super().load(own, replica, on_progress)
         self._stored_proofs = load_proofs(self.views, own)
         self.history.load()
+        self._extend_lineage(self.node.frontier.logs.values())
         self._logs.recovered = self.history.recovered
         return effects
 

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Final
 
+from mesh.core.kinds import SELLING
 from mesh.payments.formats.ticket_code import ticket_number
 from mesh.payments.formatting.labels import roles, roles_text
 from mesh.payments.running import notices
@@ -27,10 +28,10 @@ def emit_notice(notice: notices.DeviceNotice, device: Device, output: Output) ->
             _emit_duplicate_credit(ticket, device, output)
         case notices.ForkDetected(log_id, from_seq):
             author = author_name(device, log_id)
+            sales = "Its sales are kept and the bar is paid. " if _may_sell(device, device.trust.author(log_id)) else ""
             text = (
-                f"FORK in a log of {author}: take that device out of service, as it may have been copied. Its sales "
-                f"are kept and the bar is paid. Entries from {from_seq} on are untrusted until the office decides "
-                f"(log {log_id.hex()})"
+                f"FORK in a log of {author}: take that device out of service, as it may have been copied. {sales}"
+                f"Entries from {from_seq} on are untrusted until the office decides (log {log_id.hex()})"
             )
             output.emit("fork", text, log=log_id.hex(), device=author, from_seq=from_seq)
         case notices.RevocationReceived():
@@ -64,17 +65,26 @@ def device_name(device: Device, serial: int) -> str:
     return f"the device with serial number {serial:x}" if certificate is None else certificate.name
 
 
+def _may_sell(device: Device, serial: int | None) -> bool:
+    certificate = None if serial is None else device.devices.by_serial(serial)
+    return certificate is None or bool(certificate.roles & SELLING)
+
+
 def _emit_revocation(notice: notices.RevocationReceived, device: Device, output: Output) -> None:
     statement = notice.statement
     name, own = device_name(device, statement.serial), statement.serial == device.certificate.serial
     cutoff = ", ".join(f"log {log_id.hex()} to entry {position.seq}" for log_id, position in statement.cut.items())
     subject = f"THIS DEVICE, {name}," if own else name
-    caveat = ". The office signed two revocations with that number: only entries within both cutoffs are valid"
     text = (
         f"REVOKED: {subject} is no longer trusted (revocation {statement.number}). Entries "
-        f"that stay valid: {cutoff or 'none'}. Its other sales are kept and the bar is "
-        f"paid{caveat if len(device.node.revocations.holding(statement.serial)) > 1 else ''}"
+        f"that stay valid: {cutoff or 'none'}"
     )
+    if statement.is_chained:
+        text += ", and the earlier logs that these list"
+    if _may_sell(device, statement.serial):
+        text += ". Its other sales are kept and the bar is paid"
+    if len(device.node.revocations.holding(statement.serial)) > 1:
+        text += ". The office signed two revocations with that number: only entries within both cutoffs are valid"
     if own:
         (alert,) = revocation_alerts(device.certificate, device.node.revocations, device.identity.directory)
         text += f". This device keeps its entries: {alert.todo}"

@@ -9,13 +9,12 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 
-from mesh.core.chain import EntryBatch, KnownHead, parse_genesis
+from mesh.core.chain import EntryBatch, Genesis, KnownHead
 from mesh.core.kinds import Kind, Lane
-from mesh.core.lineage import is_office
+from mesh.core.lineage import office_lineage
 from mesh.device.chunks import split_to_limits
 from mesh.device.own_logs import EntryDraft, OpenLogs, RecoveredLogs
 from mesh.device.writing import write_batches
-from mesh.limits import CHAINED_HEADS_MAX
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.store import BatchStore
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
@@ -46,30 +45,29 @@ class OwnLogs:
         earlier: Iterable[KnownHead],
         runtime: Runtime = SYSTEM_RUNTIME,
     ) -> None:
-        self.open = OpenLogs(identity.certificate.der, identity.signer, earlier)
+        lineage = office_lineage(identity.certificate, identity.root)
+        self.open = OpenLogs(identity.certificate.der, identity.signer, earlier, lineage)
         self.store = store
         self.unpublished: deque[AppendResult] = deque()
         """Durable appends that views and peers have not seen yet, in order."""
         self.recovered = RecoveredLogs()
         """The logs that further money entries must follow. Set it without the lock."""
+        self.unrecorded: dict[bytes, tuple[Genesis, KnownHead]] = {}
+        """By log id, what the next writer passes to `OpenLogs.record`. Add to it without the lock."""
         self.on_money_committed: Callable[[EntryBatch], None] = lambda batch: None
         """Runs in the writing thread."""
-        self._identity, self._runtime = identity, runtime
+        self._runtime = runtime
         self._lock = threading.Lock()
 
     @contextmanager
     def writer(self) -> Iterator[LogWriter]:
         """Lock own.db for the calling thread."""
         with timed_lock(self._lock, "store_us"):
-            if self.open.next_number is None and is_office(self._identity.certificate):
-                self._chain()
+            while self.unrecorded:
+                _, (genesis, head) = self.unrecorded.popitem()
+                self.open.record(genesis, head)
             self.open.recover(self.recovered)
             yield LogWriter(self)
-
-    def _chain(self) -> None:
-        """Only the last process's logs have heads that no genesis lists, and it had at most one for each slot."""
-        newest, root = self.open.earlier[-CHAINED_HEADS_MAX:], self._identity.root
-        self.open.chain_to({head: parse_genesis(self.store.read_at(head.log_id, 0)[0], root) for head in newest})
 
     def prepare(self, lane: Lane) -> None:
         self.open.prepare(lane, self._runtime.unix_ms(), self._runtime.random_bytes)
@@ -134,6 +132,10 @@ class LogWriter:
         if previous is not None:
             self._logs.open.take_over(previous)
         return self._logs.open
+
+    def follow_returned(self) -> None:
+        """See `OpenLogs.follow_returned`."""
+        self._logs.open.follow_returned()
 
     def finish(self, lane: Lane) -> None:
         """Make the lane's next entry open a new log."""

@@ -8,7 +8,7 @@ import hashlib
 import math
 import random
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, Protocol
@@ -16,11 +16,13 @@ from typing import Final, Protocol
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind, Lane
+from mesh.core.lineage import office_lineage
 from mesh.device.coverage import Coverage
 from mesh.device.outbox import LogTransfer, Outbox
 from mesh.device.own_logs import EntryDraft, LogSlot, OpenLogs
 from mesh.device.writing import deferred_write, heights, write_batches
 from mesh.payments.device.closing import reader_night
+from mesh.payments.device.history import signed_heads
 from mesh.payments.device.nonces import LogNonces
 from mesh.payments.running.prover import load_proofs
 from mesh.payments.running.site import Site
@@ -30,6 +32,7 @@ from mesh.payments.views.wristbands.standing import Conflict
 from mesh.payments.views.wristbands.view import InternPool, WristbandsView
 from mesh.replication import events, overlay_events
 from mesh.replication.close_reasons import Cause, CloseReason
+from mesh.replication.frontier import LogState
 from mesh.replication.link_policy import LinkPolicy
 from mesh.replication.messages import Bye, Message, MessageType, encode_message
 from mesh.replication.node import Node
@@ -142,7 +145,7 @@ class SimProcess:
         self.on_remote_batch: Callable[[EntryBatch], None] = lambda batch: None
         """Called for each newly received batch."""
         self.signer = InMemorySigner(enrolled)
-        self.logs = OpenLogs(enrolled.certificate.der, self.signer, [])
+        self.logs = OpenLogs(enrolled.certificate.der, self.signer, [], office_lineage(self.certificate, self.root))
         self.nonces = LogNonces(self.logs)
         self._appends: deque[_Append] = deque()
         self._appending = False
@@ -165,6 +168,7 @@ class SimProcess:
         loaded = load_stores(self, self.storage.own, self.storage.replica, Coverage(self.views))
         proofs = load_proofs(self.views, self.storage.own)
         self.logs.earlier.extend(loaded.own_heads)
+        self._extend_lineage(self.node.frontier.logs.values())
         if self.certificate.roles & SELLING:
             self.nonces.enter_night(reader_night(self.views, self.certificate).number)
         self.verifier.enqueue(self.storage.replica.unverified())
@@ -227,6 +231,7 @@ class SimProcess:
                 self._on_accepted(effect)
             case events.Relabel(log_id, branch, into):
                 self._write(log_id, lambda store: store.relabel(log_id, branch, into))
+                self._extend_lineage([self.node.frontier.logs[log_id]])
             case events.Attached(log_id, branch, parent):
                 self._write(log_id, lambda store: store.attach(log_id, branch, parent))
             case events.ReadBack():
@@ -266,7 +271,13 @@ class SimProcess:
             if batch.log_id not in self.own_logs and not accepted.signatures_verified:
                 self.verifier.enqueue([(batch.log_id, accepted.branch, batch.first_seq, tuple(batch.entries))])
             self.on_remote_batch(batch)
+            self._extend_lineage([self.node.frontier.logs[batch.log_id]])
         self.prover.prove_conflicts(self.fold(batch, genesis))
+
+    def _extend_lineage(self, logs: Iterable[LogState]) -> None:
+        if self.logs.lineage is not None:
+            for genesis, head in signed_heads(logs, self.certificate.serial):
+                self.logs.record(genesis, head)
 
     def _write(self, log_id: bytes, work: Callable[[MemoryStore], None]) -> None:
         if log_id in self.own_logs:

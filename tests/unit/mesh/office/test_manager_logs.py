@@ -3,16 +3,19 @@
 import shutil
 import threading
 from contextlib import closing
+from functools import partial
 from random import Random
 
 import pytest
 import trio
+from click.testing import CliRunner
 
 from gateway.settlement.audit import audit
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh import limits
-from mesh.core.chain import KnownHead, parse_genesis
+from mesh.cli import main
+from mesh.core.chain import parse_genesis
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.lineage import log_number, log_order
@@ -28,10 +31,14 @@ from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.sold_out import SoldOutSwitch
 from mesh.payments.formats.rules_history import INTRODUCED_IN
 from mesh.payments.running.device import open_device
+from mesh.payments.running.notices import RevocationReceived
+from mesh.payments.service.notice_text import emit_notice
 from mesh.payments.views.device_views import DeviceViews
+from mesh.replication.events import BatchImported
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.own_logs import OwnLogs
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
+from mesh.shell.system.output import Output
 from tests.support.devices.office import write_office
 from tests.support.devices.replicas import put, store_logs
 from tests.support.factory import LogWriter, Venue
@@ -217,13 +224,14 @@ def season(venue, tmp_path, monkeypatch):
     """Thirty commands of the deputy. The nth marks product n as sold out."""
     for module in ("core.revocation", "office.revoke", "office.cutoff.plan"):
         monkeypatch.setattr(f"mesh.{module}.REVOCATION_CUT_LOGS_MAX", LISTED_MAX)
-    directory, heads, logs = DEPUTY.write_directory(tmp_path / "deputy"), [], []
+    directory, logs = DEPUTY.write_directory(tmp_path / "deputy"), []
     with closing(BatchStore(directory / OWN_FILE, Durability.PROCESS)) as store:
+        own_logs = OwnLogs(load_identity(directory), store, [])
         for product in range(1, 31):
-            with OwnLogs(load_identity(directory), store, heads).writer() as writer:
+            with own_logs.writer() as writer:
                 entry = writer.append(Lane.CONTROL, Kind.SOLD_OUT, SoldOutSwitch(product, 1, True).encode())
-            heads.append(KnownHead(entry.log_id, entry.seq, entry.id))
-            logs.append(SignedLog(entry.run))
+                logs.append(SignedLog(entry.run))
+                writer.finish(Lane.CONTROL)
     return logs
 
 
@@ -269,6 +277,104 @@ def test_revocation_keeps_or_cuts_every_log_on_devices_in_the_ledger_and_in_an_a
     entries = [entry for log in (carrier, *season) for entry in log.entries]
     trusted, _ = find_trusted(read_logs(VENUE.root.public_key, entries), VENUE.root.public_key)
     assert [log.ids[1] in trusted for log in season] == [index < kept for index in range(len(season))]
+
+
+class RestoredDeputy:
+    """An office switched product 1, was backed up, switched 2 in the same log and 3 in another, and was restored."""
+
+    def __init__(self, home):
+        self.home, self.batches, backup = home, [], home.with_name("backup")
+        DEPUTY.write_directory(home / "manager")
+        with OfficeSession(home).activated():
+            as_manager(home, self.switch)
+            shutil.copytree(home, backup)
+            as_manager(home, self.switch)
+        as_manager(home, self.switch)
+        shutil.rmtree(home)
+        backup.rename(home)
+
+    async def switch(self, manager):
+        body = SoldOutSwitch(len(self.batches) + 1, 1, True).encode()
+        self.batches.append((await manager.append(Lane.CONTROL, Kind.SOLD_OUT, body)).run)
+
+    async def import_into(self, manager, count=None):
+        geneses = {batch.log_id: batch.entries[0] for batch in self.batches if batch.first_seq == 0}
+        for batch in self.batches[:count]:
+            await manager.import_batch(BatchImported(parse_genesis(geneses[batch.log_id], VENUE.root), batch))
+        await manager.make_durable(hurry=True)
+
+    async def get_back(self, manager):
+        await self.import_into(manager, 3)
+
+    def revoke_at_last_entry(self, venue, *cuts):
+        """Return the plan that the operator is shown."""
+        store_logs(venue / "manager", config_log(VENUE))
+        as_manager(venue, self.import_into)
+        previews, last = [], CutoffPosition(self.batches[-1].log_id.hex(), self.batches[-1].last_seq)
+        trio.run(partial(revoke, venue, "deputy", [last, *cuts], review=previews.append))
+        return previews[0].plan
+
+
+@pytest.fixture
+def restored(tmp_path):
+    return RestoredDeputy(tmp_path / "deputy")
+
+
+def test_cutoff_after_a_restore_keeps_the_entries_that_peers_returned(venue, restored):
+    as_manager(restored.home, restored.get_back)
+    as_manager(restored.home, restored.switch)
+    assert not restored.revoke_at_last_entry(venue).unordered
+    assert sold_out(venue) == {1, 2, 3, 4}
+
+
+@pytest.mark.parametrize("is_lent", [False, True])
+def test_running_office_follows_entries_that_return_after_it_has_written(venue, restored, is_lent):
+    async def stay_open():
+        async with open_manager(restored.home) as manager, session.lend(manager) as loan:
+            for action in actions:
+                await loan.run(action)
+
+    session, actions = OfficeSession(restored.home), (restored.switch, restored.get_back, *[restored.switch] * 2)
+    with session.activated():
+        if is_lent:
+            trio.run(stay_open)
+        for action in () if is_lent else actions:
+            as_manager(restored.home, action)
+    assert restored.batches[-1].log_id == restored.batches[-2].log_id != restored.batches[-3].log_id
+    restored.revoke_at_last_entry(venue)
+    assert sold_out(venue) == {1, 2, 3, 4, 5, 6}
+
+
+def test_cutoff_before_the_entries_returned_names_those_that_it_cannot_order(venue, restored):
+    as_manager(restored.home, restored.switch)
+    plan = restored.revoke_at_last_entry(venue)
+    assert sold_out(venue) == {1, 4}
+    restored.revoke_at_last_entry(venue, *(CutoffPosition(head.log_id.hex(), head.seq) for head in plan.unordered))
+    assert sold_out(venue) == {1, 2, 3, 4}
+
+
+def test_returned_log_of_a_thief_can_still_be_cut(venue, restored):
+    as_manager(restored.home, restored.get_back)
+    as_manager(restored.home, restored.switch)
+    restored.revoke_at_last_entry(venue, CutoffPosition(restored.batches[2].log_id.hex(), 0))
+    assert sold_out(venue) == {1, 2, 4}
+
+
+def test_log_whose_end_has_returned_is_listed_with_one_head(restored):
+    as_manager(restored.home, restored.get_back)
+    result = CliRunner().invoke(main, ["log", "ls", "--dir", str(restored.home / "manager")])
+    assert f"head 2:{restored.batches[1].tip_id.hex()[:12]}, " in result.stdout, result.output
+
+
+@pytest.mark.parametrize("role", [Role.MANAGER, Role.READER])
+async def test_notice_of_a_revocation_speaks_of_a_bar_only_for_a_register(venue, capsys, role):
+    log = LogWriter(VENUE.device("other", role), Lane.CONTROL)
+    store_logs(venue / "manager", log)
+    async with open_manager(venue) as manager:
+        statement = await manager.apply_revocation(VENUE.revocation(log.device))
+        emit_notice(RevocationReceived(statement), manager, Output(as_json=False))
+    text = capsys.readouterr().out
+    assert "REVOKED: other" in text and ("the bar is paid" in text) == (role is Role.READER)
 
 
 def test_logs_that_grew_after_a_genesis_listed_them_need_no_positions(venue, season):
