@@ -18,13 +18,15 @@ import trio
 from gateway.forwarding.office_uplink import OfficeUplink, run_office_uplink
 from gateway.office.confirmations import ListConfirmations
 from gateway.office.progress import describe_failure
+from mesh.core.certificate import DeviceCertificate
 from mesh.errors import LocalError
 from mesh.messages import _, join
 from mesh.office.hosted import LEDGER_DIRECTORY, is_superseded
 from mesh.office.ledger_link import sync_after_round
 from mesh.office.manager import open_manager
-from mesh.office.publishing import PublishingRound, own_version
+from mesh.office.publishing import PublishingRound, restore_settings
 from mesh.office.registry_recovery import recover_registry
+from mesh.office.round_schedule import RoundSchedule
 from mesh.office.session import Loan, OfficeSession
 from mesh.office.venue import build_bootstrap
 from mesh.payments.device.connection import TAKEOVER_S, Connection
@@ -88,7 +90,7 @@ class BackgroundSync:
         self.confirmations = ListConfirmations(self._directory)
         self._saved_at = self._republish_at = 0.0
         self._connected_at = time.time()
-        self._published: int | None = None
+        self._rounds = RoundSchedule()
         self._discovered: set[str] = set()
         self._is_paused = self._has_started = False
         self._round_wanted: threading.Event | None = None
@@ -180,6 +182,7 @@ class BackgroundSync:
             self._has_started = True
         async with open_manager(self._venue) as device:
             self.confirmations = ListConfirmations(self._directory)  # A command may have added some.
+            self._rounds.watch(device)
             self._connected_at = time.time()
             async with trio.open_nursery() as nursery:
                 config = device.venue.document()
@@ -242,14 +245,19 @@ class BackgroundSync:
         """Publish to every device when there is something new."""
         recover_at = trio.current_time() + RECOVER_S
         while True:
-            if self._round_wanted is not None or self._published != own_version(device) or self._has_latecomers(device):
-                await self._publish(device, network, uplink)
+            is_due = self._rounds.is_due(device, self._is_nearby)
+            if is_due or self._round_wanted is not None or self._has_latecomers(device):
+                with self._rounds.running():
+                    await self._publish(device, network, uplink)
             elif trio.current_time() >= recover_at:
                 peers = device.node.sync_status(trio.current_time()).peers
                 recover_registry(self._venue, device, has_synced=uplink.is_in_sync or any(one.in_step for one in peers))
                 recover_at = trio.current_time() + RECOVER_S
             network.on_found = lambda peer: self._discovered.add(peer.node)
             await trio.sleep(POLL_S)
+
+    def _is_nearby(self, device: DeviceCertificate) -> bool:
+        return device.node in self._discovered or device.serial in self.reached_serials
 
     def _has_latecomers(self, device: Device) -> bool:
         """Return True, at intervals, if a bar on this network has not confirmed the lists."""
@@ -262,7 +270,7 @@ class BackgroundSync:
             return any(self.confirmations.lacking(device.views, trusted).values())
 
     async def _publish(self, device: Device, network: Network, uplink: OfficeUplink) -> None:
-        version, wanted = own_version(device), self._round_wanted
+        wanted = self._round_wanted
         publishing = PublishingRound(device, network, open_authority(self._venue / AUTHORITY_DIRECTORY).released())
         await publishing.run()
         has_ledger = await sync_after_round(uplink, publishing)
@@ -272,10 +280,8 @@ class BackgroundSync:
         recover_registry(self._venue, device, has_synced=publishing.was_in_sync or has_ledger)
         self._discovered = set(publishing.discovered)
         self.reached_serials = {peer.serial for peer in publishing.reached.values()}
-        self._published, self._reached = version, (len(publishing.reached), has_ledger)
-        if network.settings != self._settings:
-            network.settings = self._settings
-            await network.move(device.node.zone)
+        self._reached = len(publishing.reached), has_ledger
+        await restore_settings(network, self._settings)
         if wanted is not None:
             self._round_wanted = None
             wanted.set()

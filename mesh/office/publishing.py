@@ -22,7 +22,7 @@ from mesh.replication.barrier import POLL_S, Barrier
 from mesh.replication.priority import Priority, priority_of
 from mesh.replication.progress import PeerProgress
 from mesh.shell.net.discovery_events import PeerFound
-from mesh.shell.net.network import Endpoint, Network
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 
 _FIRST_S: Final = 10.0
 """Timeout for the first device; discovery takes two or three seconds."""
@@ -41,6 +41,13 @@ _STALL_S: Final = 4 * QUARANTINE_PAUSE_S
 def own_version(manager: Device) -> int:
     """Return a number that rises with each control entry of the manager. It is cheap enough to poll."""
     return manager.usage(Lane.CONTROL).size_bytes
+
+
+async def restore_settings(network: Network, settings: NetworkSettings) -> None:
+    """Return to the usual peers and discovery, if a round has dialled others."""
+    if network.settings != settings:
+        network.settings = settings
+        await network.move(network.device.node.zone)
 
 
 class PublishingRound:

@@ -4,10 +4,13 @@ import re
 
 import pytest
 import trio
+from click.testing import CliRunner
 
 from gateway.office.pages.blocks import describe_block
+from mesh.cli import main
 from mesh.office.state import load_office
 from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import Device
 from mesh.shell.net.network import Endpoint
 from reader.program.stall import make_stall
 from tests.support.browser.chromium import Chromium
@@ -18,7 +21,7 @@ from tests.support.office import running_office
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import Reader, create_office, enrol, ledger_report, start_settlement, stop
 from tests.support.processes.programs import eventually, run_ok
-from tests.support.wording import Button, Headline
+from tests.support.wording import Button, Effect, Headline
 
 pytestmark = pytest.mark.full
 
@@ -73,6 +76,21 @@ def test_help_desks_pin_replaces_a_blocked_wristband_with_the_ledgers_approval(t
     staff.sees("plain", Headline.BALANCE_TRANSFER)
     till.present("replacement")
     assert till.program.until("green")["balance_minor"] == 2000
+
+
+def test_command_fetches_blocks_and_publishes_with_one_load_of_the_manager(tmp_path, stack, monkeypatch):
+    office = create_office(tmp_path / "event")
+    till = Reader(enrol(office, "Entrance", "till"), stack)
+    till.start()
+    number = till.tap("topup 20")["wristband"]  # The office has not heard of it yet.
+    loaded, load = [], Device.load
+    monkeypatch.setattr(Device, "load", lambda device, *stores: loaded.append(device) or load(device, *stores))
+    monkeypatch.setattr("mesh.office.publishing._NEXT_S", 0)
+    network = ("--no-mdns", "--interface=127.0.0.1", f"--peer=127.0.0.1:{till.program.first('ready')['port']}")
+    result = CliRunner().invoke(main, ["cases", "block", number, f"--venue={office}", *network])
+    assert "Published to Entrance." in result.output and Effect.NOT_PUBLISHED not in result.output, result.output
+    assert len(loaded) == 1
+    assert till.tap("topup 20")["event"] == "red"
 
 
 def test_stall_replaces_by_number_and_pays_out_without_a_pin(tmp_path, stack):

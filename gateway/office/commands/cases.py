@@ -10,7 +10,9 @@ import trio
 from click.core import ParameterSource
 
 from gateway.office.commands.publish import (
+    NOT_FETCHED,
     Publication,
+    act_and_publish,
     decide_and_publish,
     fetch_entries,
     network_options,
@@ -38,8 +40,8 @@ from mesh.limits import DOUBLE_SPEND_BYTES_MAX
 from mesh.office.blocks import block_wristband, unblock_wristband
 from mesh.office.cases import record_charge, record_decision, record_top_up_credit
 from mesh.office.location import is_venue, remember_venue
-from mesh.office.manager import as_manager
 from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.running.device import Device
 from mesh.payments.service.cases import open_cases
 from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
 from mesh.payments.views.wristbands.cases import find_cases, prove_case, select_case
@@ -347,11 +349,11 @@ def block(number: str, venue: Path, *, undo: bool, **network: Any) -> None:
     replacement.
     """
 
-    def decide() -> bool:
-        echo(as_manager(venue, partial(unblock_wristband if undo else block_wristband, number=number)))
-        return True
+    async def act(manager: Device) -> None:
+        echo(await (unblock_wristband if undo else block_wristband)(manager, number))
 
-    decide_and_publish(venue, network, decide)
+    if_unreached = "No device was reached, so this is not published yet"
+    act_and_publish(venue, network, act, if_unreached=if_unreached, if_unfetched=NOT_FETCHED)
 
 
 def _report(venue: Path, publication: Publication, document: Fields | None) -> None:

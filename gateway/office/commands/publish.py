@@ -4,8 +4,8 @@ The office records its changes in the log of its manager device. Publishing runs
 office that was restored from a backup recover the enrolments and revocations that it has lost.
 """
 
-from collections.abc import Callable
-from contextlib import nullcontext
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -22,7 +22,8 @@ from mesh.commands.unpublished import has_devices, print_notice, report_unpublis
 from mesh.core.text import format_count, format_list
 from mesh.errors import LocalError
 from mesh.office.ledger_link import LedgerLink, sync_after_round
-from mesh.office.publishing import PublishingRound
+from mesh.office.manager import as_manager
+from mesh.office.publishing import PublishingRound, restore_settings
 from mesh.office.registry_recovery import RegistryRecovery, confirm_moved, recover_from_manager, recover_registry
 from mesh.office.state import OfficeState
 from mesh.office.venue import read_config, record_pending_changes
@@ -33,6 +34,7 @@ from mesh.payments.service.catch_up import CatchUpReporter
 from mesh.payments.service.program import EndpointType, Program, ProgramOptions, run_program
 from mesh.progress import show_step
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.net.discovery_events import PeerFound
 from mesh.shell.net.network import Endpoint
 from mesh.shell.storage.checkpoint_file import keep_checkpoint_indexes
 from mesh.shell.system.garbage_collector import collect_closed_devices
@@ -42,7 +44,8 @@ from mesh.shell.system.services import load_service
 _LINK_EVENTS: Final = frozenset({"met", "parted", "in_step"})
 """Connection events to suppress: three lines per device would bury the result."""
 _NAMES_SHOWN_MAX: Final = 10
-_NOT_FETCHED: Final = (
+_FETCHING: Final = "Fetching updates from the devices."
+NOT_FETCHED: Final = (
     "WARNING: no device was reached. The office may not have the latest sales, and this decision covers only those "
     "that it has. Repeat this command on the devices' network."
 )
@@ -61,6 +64,8 @@ class Publication:
     ledger: str | None = None
     """The ledger's address, if the office knows one."""
     ledger_warning: str = ""
+    _discovered: dict[str, PeerFound] = field(default_factory=dict)
+    """Shared by the rounds, because discovery reports each device only once."""
 
     @property
     def summary(self) -> str:
@@ -77,10 +82,13 @@ class Publication:
         await record_pending_changes(manager, open_authority(self.venue / AUTHORITY_DIRECTORY))
 
     async def run(self, program: Program) -> None:
+        """Run a round. Its results replace those of an earlier one."""
+        self.reached, self.warnings, self.ledger_warning, self.has_ledger = [], [], "", False
         view = program.device.venue
         before = view.changes()
         retired = open_authority(self.venue / AUTHORITY_DIRECTORY).released()
         publishing = PublishingRound(program.device, program.network, retired)
+        publishing.discovered = self._discovered
         link: LedgerLink | None = None
         async with trio.open_nursery() as nursery:
 
@@ -171,8 +179,12 @@ def sync_with_devices(
     mdns: bool,
     quiet: bool = False,
     ledger: str | None = None,
+    then: Callable[[Device, Publication], Awaitable[None]] | None = None,
 ) -> Publication:
-    """Exchange entries with all reachable devices and the ledger. With `quiet`, what arrives is not printed."""
+    """Exchange entries with all reachable devices and the ledger. With `quiet`, what arrives is not printed.
+
+    `then` runs afterwards, while the manager is still open. If anything was reached, a second round publishes its work.
+    """
     publication = Publication(venue, ledger=ledger)
     options = ProgramOptions(
         venue / MANAGER_DIRECTORY,
@@ -187,13 +199,26 @@ def sync_with_devices(
         uplink=False,  # The publication runs its own.
     )
     output = Output(as_json=False, shows_text=lambda event, fields: not quiet and event not in _LINK_EVENTS)
+    tracking, track = ExitStack(), partial(tracking_sync, lambda: bool(publication.reached))
 
-    async def sync(program: Program) -> None:
+    async def run_round(program: Program) -> None:
         with show_step("Syncing") if quiet else nullcontext():
             await publication.run(program)
 
+    async def sync(program: Program) -> None:
+        settings = program.network.settings
+        await run_round(program)
+        if then is not None:
+            tracking.close()  # The next entries are the operator's.
+            await then(program.device, publication)
+            if publication.reached:
+                await restore_settings(program.network, settings)
+                with track():
+                    await run_round(program)
+
     collect_closed_devices()
-    with tracking_sync(lambda: bool(publication.reached)):
+    with tracking:
+        tracking.enter_context(track())
         run_program(options, sync, emit_ready=False, prepare=publication.prepare, output=output, one_shot=True)
     return publication
 
@@ -224,25 +249,63 @@ def fetch_entries(venue: Path, **network: Any) -> Publication:
     open_authority(venue / AUTHORITY_DIRECTORY)
     # The command goes on to read, sign and publish. Each step opens the manager, so that no prompt holds its lock.
     click.get_current_context().with_resource(keep_checkpoint_indexes())
-    click.echo("Fetching updates from the devices.", err=True)
+    click.echo(_FETCHING, err=True)
     publication = sync_with_devices(venue, **network, quiet=True)
+    _report_fetch(publication)
+    return publication
+
+
+def _report_fetch(publication: Publication) -> None:
     print_registry_update(publication.recovery)
     if publication.ledger_warning and not publication.reached:
         click.echo(publication.ledger_warning, err=True)
-    return publication
 
 
 def fetch_if_reachable(venue: Path, **network: Any) -> bool:
     """Like :func:`fetch_entries`, unless the options rule out every path. Return True if a device was reached."""
-    has_path = network["mdns"] or network["peers"] or network["ledger"] or read_config(venue).ledger
-    return bool(has_path and fetch_entries(venue, **network).reached)
+    return _has_path(venue, network) and bool(fetch_entries(venue, **network).reached)
+
+
+def _has_path(venue: Path, network: dict[str, Any]) -> bool:
+    return bool(network["mdns"] or network["peers"] or network["ledger"] or read_config(venue).ledger)
+
+
+def act_and_publish(
+    venue: Path,
+    network: dict[str, Any],
+    action: Callable[[Device], Awaitable[None]],
+    *,
+    if_unreached: str,
+    if_unfetched: str = "",
+) -> None:
+    """Like :func:`decide_and_publish` for an action that asks nothing, so the manager needs to be loaded only once.
+
+    `if_unfetched` is a warning to print before the action, and `if_unreached` begins the advice after it.
+    """
+
+    async def act(manager: Device, fetch: Publication) -> None:
+        _report_fetch(fetch)
+        if if_unfetched and not fetch.reached:
+            click.echo(if_unfetched, err=True)
+        await action(manager)
+
+    open_authority(venue / AUTHORITY_DIRECTORY)
+    if not has_devices(venue):
+        as_manager(venue, action)
+        report_unpublished(venue)
+    elif not _has_path(venue, network):
+        as_manager(venue, partial(act, fetch=Publication(venue)))
+        report_unpublished(venue, if_unreached)
+    else:
+        click.echo(_FETCHING, err=True)
+        report_publication(venue, sync_with_devices(venue, **network, quiet=True, then=act), if_unreached)
 
 
 def decide_and_publish(venue: Path, network: dict[str, Any], decide: Callable[[], bool]) -> None:
     """Fetch the newest entries, sign a decision, and publish it. `decide` returns whether it signed anything."""
     publication = fetch_entries(venue, **network)
     if not publication.reached:
-        click.echo(_NOT_FETCHED, err=True)
+        click.echo(NOT_FETCHED, err=True)
     if decide() and publication.reached:
         publication = sync_with_devices(venue, **network, quiet=True)
     report_publication(venue, publication, "No device was reached, so this is not published yet")

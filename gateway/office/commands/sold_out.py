@@ -1,23 +1,20 @@
 """`tapmesh catalogue sold-out`: stop selling a product without removing it."""
 
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import click
-import trio
 
-from gateway.office.commands.publish import fetch_if_reachable, network_options, try_publish
+from gateway.office.commands.publish import act_and_publish, fetch_if_reachable, network_options
 from mesh.commands.options import venue_option
 from mesh.commands.output import echo_lines
 from mesh.commands.unpublished import has_devices
 from mesh.core.device_name import folded_name, plain_name
 from mesh.core.text import suggest_name
 from mesh.errors import LocalError
-from mesh.office.manager import as_manager
 from mesh.office.sold_out import describe_product, set_sold_out, sold_out_products, sold_out_warnings
-from mesh.office.state import load_office
 from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.running.device import Device
 from mesh.payments.storage.stored_state import open_stored_state
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 
@@ -40,18 +37,22 @@ def sold_out(products: tuple[str, ...], venue: Path, *, undo: bool, **network: A
     """
     if undo and not products:
         raise click.UsageError("name the products to put back on sale")
-    if has_devices(venue):
-        fetch_if_reachable(venue, **network)
-    office = trio.run(load_office, venue)
-    catalogue = office.views.catalogue.current() or Catalogue(())
-    if products:
+
+    async def switch(manager: Device) -> None:
+        catalogue = manager.views.catalogue.current() or Catalogue(())
         numbers = [number for typed in products for number in _find_numbers(catalogue, typed)]
-        echo_lines(as_manager(venue, partial(set_sold_out, numbers=numbers, is_sold_out=not undo)))
-        try_publish(venue, **network, subject="change", if_unreached="No register was reached, so none has changed")
-    else:
-        names = [describe_product(row) for row in sold_out_products(catalogue, office.sold_out)]
-        echo_lines([f"Sold out: {', '.join(names) or 'nothing'}."])
+        echo_lines(await set_sold_out(manager, numbers, is_sold_out=not undo))
+
+    if products:
+        act_and_publish(venue, network, switch, if_unreached="No register was reached, so none has changed")
+    elif has_devices(venue):
+        fetch_if_reachable(venue, **network)
     with open_stored_state(venue / MANAGER_DIRECTORY, passive=True) as stored:
+        if not products:
+            rows = sold_out_products(
+                stored.views.catalogue.current() or Catalogue(()), stored.views.sold_out.products()
+            )
+            echo_lines([f"Sold out: {', '.join(map(describe_product, rows)) or 'nothing'}."])
         echo_lines(sold_out_warnings(stored.views, open_authority(venue / AUTHORITY_DIRECTORY).active_devices()))
 
 

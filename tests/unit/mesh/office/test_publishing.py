@@ -1,55 +1,12 @@
 """A publishing round between an office and a gateway, over in-memory streams and on virtual time."""
 
-import math
-
-import trio
-import trio.testing
-
 from mesh.core.kinds import Kind, Role
 from mesh.office.publishing import PublishingRound
-from mesh.payments.running.device import open_device
-from mesh.shell.net.network import Endpoint, Network, NetworkSettings
-from mesh.shell.net.transport import BoundListeners
-from mesh.shell.system.runtime import Runtime
+from mesh.shell.net.network import Endpoint
+from tests.support.devices.cable import Cable, run_device
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
-from tests.support.inline_threads import run_inline
 from tests.support.rules import config_log
-
-
-class Cable(trio.abc.Listener):
-    """The transport and the listener of one device, whose only peer is at `other_end`."""
-
-    def __init__(self, certificate):
-        self.certificate, self.other_end = certificate, None
-        self.incoming, self._backlog = trio.open_memory_channel(math.inf)
-
-    async def listen(self, host, port):
-        await trio.lowlevel.checkpoint()
-        return BoundListeners([self], 1)
-
-    async def accept(self):
-        return await self._backlog.receive()
-
-    async def aclose(self):
-        await trio.lowlevel.checkpoint()
-
-    async def dial(self, host, port):
-        here, there = trio.testing.memory_stream_pair()
-        await self.other_end.incoming.send(there)
-        return here
-
-    async def authenticate(self, stream):
-        await trio.lowlevel.checkpoint()
-        return self.other_end.certificate
-
-
-async def run_device(directory, transport, peers, *, task_status):
-    runtime = Runtime(in_thread=run_inline)
-    async with open_device(directory, zone="north", surroundings=runtime) as device, trio.open_nursery() as nursery:
-        network = Network(device, NetworkSettings(Endpoint("here", 0), peers, mdns=False), transport=transport)
-        await nursery.start(network.run)
-        task_status.started(network)
 
 
 async def test_round_delivers_the_sales_that_a_later_cutoff_accepts(tmp_path, nursery, autojump_clock, monkeypatch):
