@@ -348,7 +348,7 @@ class Host(ABC):
             self._spawn(self._flush_fork_writes)
         else:
             self._changed_logs.add(log_id)
-            self.replica.put(work, size)
+            self.replica.put(work, size, log_id)
 
     def _take_changed_heights(self) -> dict[bytes, int]:
         """Return the heights of the changed logs. Called between events, when every accepted batch is queued."""

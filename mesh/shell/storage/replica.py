@@ -5,13 +5,14 @@ applies backpressure. Reads use a separate connection, and wait for earlier writ
 
 A commit survives a process crash but not a power cut. Commits are synced at most once per `REPLICA_SYNC_S`, and only
 then reported as durable (docs/adr/0033). Every commit rewrites an index page for each log in it, so under steady
-traffic the queue is committed only just before each sync, unless somebody is waiting to read it.
+traffic the queue is committed only just before each sync, unless somebody is waiting to read it. A register commits it
+in several parts, and so first sorts it by log: otherwise each part would rewrite the same pages.
 """
 
 import math
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 
@@ -32,6 +33,12 @@ type Heights = dict[bytes, int]
 """Log id -> highest seq that is stored contiguously from the genesis."""
 
 
+class _Write(NamedTuple):
+    apply: Callable[[BatchStore], None]
+    size_bytes: int
+    rank: int
+
+
 class Replica:
     """Owner of both connections to replica.db. Writes make progress only while :meth:`run` is running."""
 
@@ -43,7 +50,9 @@ class Replica:
         self.reader = reader
         self._in_thread = in_thread
         self._read_limiter = trio.CapacityLimiter(1)
-        self._queue: list[tuple[Callable[[BatchStore], None], int]] = []
+        self._queue: list[_Write] = []
+        self._ranks: dict[bytes, int] = {}
+        """Logs in the order of their first write. The index has new logs in that order, and they share its pages."""
         self._queued_bytes = 0
         self._failed = False
         self._enqueued = 0
@@ -59,9 +68,9 @@ class Replica:
         """The time by which a reader or a long queue needs the next commit."""
         self._allowance_full_at = -math.inf
 
-    def put(self, write: Callable[[BatchStore], None], size: int) -> None:
-        """Queue one write of about `size` bytes; order is kept."""
-        self._queue.append((write, size))
+    def put(self, write: Callable[[BatchStore], None], size: int, log_id: bytes = b"") -> None:
+        """Queue one write of about `size` bytes. The writes to one log keep their order, as do those to none."""
+        self._queue.append(_Write(write, size, self._ranks.setdefault(log_id, len(self._ranks))))
         self._queued_bytes += size
         self._enqueued += 1
         self._wake.set()
@@ -141,20 +150,28 @@ class Replica:
                 continue
             self._wake = trio.Event()
             await self._coalesce()
-            # Later writes wait for the next round, or a bulk sync would be split into many tiny transactions.
-            target, changed = self._enqueued, take_changed_heights()
-            while self._committed < target:
-                await yield_to_tap()
-                batch, size = self._take_batch()
-                # Not cancellable half way: a batch is committed, or the process is ending anyway.
-                await self._in_thread(partial(self._write, batch))
-                async with self._changed:
-                    self._queued_bytes -= size
-                    self._committed += len(batch)
-                    self._changed.notify_all()
+            changed = take_changed_heights()
+            await self._commit_queue(yield_to_tap)
             self._unsynced |= changed
             if self._queue:
                 self._wake.set()
+
+    async def _commit_queue(self, yield_to_tap: Callable[[], Awaitable[None]]) -> None:
+        """Commit what is queued now. Later writes wait, or a bulk sync would be split into many tiny transactions."""
+        if self._commit_bytes < _HURRY_BYTES:
+            self._queue.sort(key=lambda write: write.rank)
+        written, target = self._committed, self._enqueued
+        while written < target:
+            await yield_to_tap()
+            batch, size = self._take_batch()
+            # Not cancellable half way: a batch is committed, or the process is ending anyway.
+            await self._in_thread(partial(self._write, batch))
+            written += len(batch)
+            async with self._changed:
+                self._queued_bytes -= size
+                if written >= target:  # Until then, the earliest write may still be queued.
+                    self._committed = written
+                self._changed.notify_all()
 
     async def _coalesce(self) -> None:
         """Let writes accumulate: briefly while the allowance of prompt commits lasts, otherwise until the next sync."""
@@ -191,21 +208,21 @@ class Replica:
             self._failed = True
             raise
 
-    def _take_batch(self) -> tuple[list[Callable[[BatchStore], None]], int]:
+    def _take_batch(self) -> tuple[list[_Write], int]:
         size = count = 0
-        for _, write_bytes in self._queue:
-            count, size = count + 1, size + write_bytes
+        for write in self._queue:
+            count, size = count + 1, size + write.size_bytes
             if size + count * PAGE_BYTES >= self._commit_bytes:  # Each write may also change an index page.
                 break
-        batch = [write for write, _ in self._queue[:count]]
+        batch = self._queue[:count]
         del self._queue[:count]
         return batch, size
 
-    def _write(self, batch: list[Callable[[BatchStore], None]]) -> None:
+    def _write(self, batch: list[_Write]) -> None:
         try:
             with self._writer.transaction():
                 for write in batch:
-                    write(self._writer)
+                    write.apply(self._writer)
         except StorageError:
             self._failed = True
             raise
@@ -213,7 +230,7 @@ class Replica:
     def close(self) -> None:
         """Commit the remaining writes, unless one has failed, and close the file. Call only after `run` has ended."""
         if self._queue and not self._failed:
-            self._write([write for write, _ in self._queue])
+            self._write(self._queue)
             self._queue.clear()
         self.reader.close()
         self._writer.close()

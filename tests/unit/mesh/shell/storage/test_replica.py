@@ -1,11 +1,13 @@
 """When the replica's write-behind queue commits and syncs."""
 
 from contextlib import asynccontextmanager, contextmanager
+from functools import partial
 
 import pytest
 import trio
+import trio.testing
 
-from mesh.limits import REPLICA_SYNC_S
+from mesh.limits import BACKGROUND_WRITE_BYTES, REPLICA_SYNC_S
 from mesh.shell.storage.replica import PROMPT_COMMITS, Replica
 from mesh.shell.storage.store import BatchStore, Durability
 from tests.support.inline_threads import run_inline
@@ -104,3 +106,32 @@ async def test_commits_are_prompt_again_after_a_pause(tmp_path, autojump_clock):
             traffic.put()
             await trio.sleep(0.06)
             assert traffic.written == len(traffic.queued_at)
+
+
+async def test_register_commits_each_log_in_few_parts_and_a_read_waits_for_all(tmp_path, autojump_clock):
+    """Each part rewrites the index page of every log in it."""
+    store, written = TimedStore(tmp_path / "replica.db"), []
+    replica = Replica(store, store, run_inline)
+    replica.limit_writes(BACKGROUND_WRITE_BYTES)
+    logs, seqs = [bytes([number]) * 16 for number in reversed(range(50))], range(8)
+
+    def write(log, seq, store):
+        written.append((log, seq, len(store.commits)))
+
+    async def read_first_entries():
+        await replica.committed()
+        assert {(log, 0) for log in logs} <= {row[:2] for row in written}
+
+    async with trio.open_nursery() as nursery:
+        for seq in seqs:
+            for log in logs:
+                replica.put(partial(write, log, seq), 700, log)
+            nursery.start_soon(read_first_entries)
+            await trio.testing.wait_all_tasks_blocked()
+        nursery.start_soon(replica.run, dict, lambda heights: None, partial(trio.sleep, 0.01))
+        await replica.flushed()
+        await trio.testing.wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    replica.close()
+    assert [row[:2] for row in written] == [(log, seq) for log in logs for seq in seqs]
+    assert 5 < len(store.commits) < 10
