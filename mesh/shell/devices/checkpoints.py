@@ -52,6 +52,8 @@ class Checkpointer:
         self.waits_for_lull = True
         self.commit_bytes = math.inf
         """A checkpoint is committed in parts of about this size."""
+        self.compresses = False
+        """This spares a register's flash. Other devices make reports, which read every wristband."""
 
     def note_progress(self) -> None:
         """Wake the task if enough entries have been folded."""
@@ -112,7 +114,8 @@ class Checkpointer:
         self._is_saving = True
         with self._application.changing:
             self._coverage.update(self._frontier)
-            return self._file.save(self._application.tables.begin_save(), commit_bytes=self.commit_bytes)
+            changes = self._application.tables.begin_save()
+            return self._file.save(changes, commit_bytes=self.commit_bytes, compress=self.compresses)
 
     async def _write(self, steps: Iterator[bool]) -> None:
         has_more = True

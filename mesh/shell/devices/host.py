@@ -143,6 +143,7 @@ class Host(ABC):
         self.node.inbox.step_entries = STEP_ENTRIES_MAX
         self.replica.limit_writes(BACKGROUND_WRITE_BYTES)
         self.checkpoints.commit_bytes = BACKGROUND_WRITE_BYTES
+        self.checkpoints.compresses = True
 
     def usage(self, lane: Lane) -> Usage:
         """Return this device's live quota usage in a lane."""

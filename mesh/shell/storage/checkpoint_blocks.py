@@ -7,6 +7,7 @@ without a value is a tombstone, which marks a deletion.
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from compression import zstd
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 from zlib import crc32
@@ -17,6 +18,9 @@ BLOCK_BYTES: Final = 32 * 1024
 """A block is closed at this size. Larger blocks are cheaper to delete, but slower to read a value from."""
 SPACE_FACTOR: Final = 4
 """A block is sparse once it is this many times as large as its live records."""
+_COMPRESSION_LEVEL: Final = 1
+"""It takes a third off a wristband's transactions. Higher levels gain almost nothing."""
+_ZSTD_MAGIC: Final = b"\x28\xb5\x2f\xfd"
 _CHECKSUM_BYTES: Final = 4
 _FIELD_BITS: Final = 32
 _FIELD_MASK: Final = (1 << _FIELD_BITS) - 1
@@ -41,6 +45,14 @@ def decode_record(key: bytes, record: bytes) -> bytes | None:
     return value if encode_record(key, value) == record else None
 
 
+def decompress_records(stored: bytes) -> bytes:
+    """Return a block's records, or none if they are damaged."""
+    try:
+        return zstd.decompress(stored) if stored.startswith(_ZSTD_MAGIC) else stored
+    except zstd.ZstdError:
+        return b""
+
+
 class Block(NamedTuple):
     """Records of one table, as a row of the file."""
 
@@ -49,12 +61,16 @@ class Block(NamedTuple):
     directory: bytes
     """The CBOR list of the keys, and that of the records' sizes."""
     records: bytes
+    """As they are, or in one Zstandard frame. Offsets and sizes refer to the former."""
 
     def checksum(self) -> int:
         return crc32(self.records, crc32(self.table.encode() + self.directory, self.number))
 
     def header(self, checksum: int) -> BlockHeader:
-        return BlockHeader(self.number, self.table, self.directory, len(self.records), checksum)
+        size = len(self.records)
+        if self.records.startswith(_ZSTD_MAGIC):
+            size = zstd.get_frame_info(self.records).decompressed_size or 0
+        return BlockHeader(self.number, self.table, self.directory, size, checksum)
 
 
 class BlockHeader(NamedTuple):
@@ -84,8 +100,8 @@ class _OpenBlock:
 class BlockBuilder:
     """Packs changes into the blocks that follow block `last_number`. Each key may be added once."""
 
-    def __init__(self, last_number: int) -> None:
-        self._last_number = last_number
+    def __init__(self, last_number: int, *, compress: bool) -> None:
+        self._last_number, self._compress = last_number, compress
         self._open: defaultdict[str, _OpenBlock] = defaultdict(_OpenBlock)
 
     def add(self, changes: Iterable[Change]) -> Iterator[Block]:
@@ -106,7 +122,10 @@ class BlockBuilder:
         block = self._open.pop(table)
         self._last_number += 1
         directory = cbor2.dumps([block.keys, [len(record) for record in block.records]])
-        return Block(self._last_number, table, directory, b"".join(block.records))
+        records = b"".join(block.records)
+        if self._compress or records.startswith(_ZSTD_MAGIC):  # The first checksum may look like a frame by chance.
+            records = zstd.compress(records, _COMPRESSION_LEVEL)
+        return Block(self._last_number, table, directory, records)
 
 
 @dataclass(slots=True)
@@ -177,7 +196,8 @@ class BlockIndex:
 
     def live_records(self, block: Block) -> Iterator[Change]:
         values, tombstones = self.values[block.table], self._tombstones[block.table]
+        records = decompress_records(block.records)
         for key, location in _locate_records(block.number, block.directory):
             if location == (values.get(key) or tombstones.get(key)):
                 _, offset, size = unpack_location(location)
-                yield block.table, key, block.records[offset + _CHECKSUM_BYTES : offset + size] or None
+                yield block.table, key, records[offset + _CHECKSUM_BYTES : offset + size] or None

@@ -26,6 +26,7 @@ from mesh.shell.storage.checkpoint_blocks import (
     BlockIndex,
     Change,
     decode_record,
+    decompress_records,
     unpack_location,
 )
 from mesh.shell.storage.store_file import PAGE_BYTES, Layout, OtherSchemaVersion, StoreFile
@@ -182,7 +183,7 @@ class CheckpointFile:
     def _read_records(self, number: int) -> bytes:
         match list(self._open_reader().read("SELECT records FROM block WHERE number = ?", (number,))):
             case [(bytes(records),)]:
-                return records
+                return decompress_records(records)
             case _:
                 raise StorageError(f"block {number} is missing")
 
@@ -211,17 +212,20 @@ class CheckpointFile:
             f"{self.path} became unreadable. It is only a cache, and no data is affected: the next start rebuilds it"
         )
 
-    def save(self, changes: Iterator[Change], *, commit_bytes: float = math.inf) -> Generator[bool]:
+    def save(
+        self, changes: Iterator[Change], *, commit_bytes: float = math.inf, compress: bool = False
+    ) -> Generator[bool]:
         """Write `changes` atomically, yielding True between short steps. Call :meth:`publish` afterwards.
 
         Blocks are committed whenever they reach `commit_bytes`, but count only once the last commit has updated the
-        manifest. After a `StorageError`, the next save must repeat these changes.
+        manifest. After a `StorageError`, the next save must repeat these changes. With `compress`, it writes a third
+        less, but reading one of its values takes several times as long.
         """
         # The blocks that this save replaces are read until it is published, so it is the next one that deletes them.
         self._appended, self._deleted = [], self._index.dead_blocks()
         try:
             writer = self._open_writer()
-            blocks = self._build_blocks(writer, changes)
+            blocks = self._build_blocks(writer, changes, compress=compress)
             with writer.transaction():
                 yield from self._delete_unused_blocks(writer)
                 deletion_bytes = len(self._deleted) * PAGE_BYTES  # Each deletion rewrites a page.
@@ -248,9 +252,12 @@ class CheckpointFile:
             yield True
         writer.db.execute(_UPDATE_MANIFEST, (self._program if last_number else "", self._index.live_checksum()))
 
-    def _build_blocks(self, writer: StoreFile, changes: Iterator[Change]) -> Iterator[Block | None]:
+    def _build_blocks(self, writer: StoreFile, changes: Iterator[Change], *, compress: bool) -> Iterator[Block | None]:
         """Yield the new blocks, and None after each short step."""
-        builder, records = BlockBuilder(self._index.last_number), self._with_compaction(writer, changes)
+        builder, records = (
+            BlockBuilder(self._index.last_number, compress=compress),
+            self._with_compaction(writer, changes),
+        )
         for step in batched(records, _CHANGES_PER_STEP):
             yield from builder.add(step)
             yield None

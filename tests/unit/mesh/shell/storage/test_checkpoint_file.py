@@ -1,6 +1,7 @@
 """The checkpoint file behaves like a dictionary, and compaction bounds both its size and what it writes."""
 
 import random
+from compression import zstd
 from contextlib import closing
 from contextvars import Context, copy_context
 
@@ -32,13 +33,14 @@ def small_blocks(monkeypatch):
     monkeypatch.setattr(checkpoint_blocks, "BLOCK_BYTES", 2000)
 
 
-def write(file, changes, commit_bytes=PART_BYTES):
-    for _ in file.save(((*place, value) for place, value in changes.items()), commit_bytes=commit_bytes):
+def write(file, changes, commit_bytes=PART_BYTES, *, compress=False):
+    records = ((*place, value) for place, value in changes.items())
+    for _ in file.save(records, commit_bytes=commit_bytes, compress=compress):
         pass
 
 
-def save(file, changes, commit_bytes=PART_BYTES):
-    write(file, changes, commit_bytes)
+def save(file, changes, commit_bytes=PART_BYTES, *, compress=False):
+    write(file, changes, commit_bytes, compress=compress)
     file.publish()
 
 
@@ -84,10 +86,39 @@ def test_values_and_deletions_survive_compaction_and_restarts(path, seed):
                 file.open()
                 assert contents(file) == state
                 for _ in range(rng.randrange(1, 12)):
-                    write(file, changes := random_changes(rng))
+                    write(file, changes := random_changes(rng), compress=rng.random() < 0.5)
                     assert all(file.read(*place) == value for place, value in state.items()), "until it is published"
                     file.publish()
                     assert contents(file) == (state := updated(state, changes))
+
+
+def test_compressed_blocks_take_less_room_and_are_compacted_like_others(path):
+    rng = random.Random(1)
+    values = {("a", bytes([number])): rng.randbytes(100) * 10 for number in range(200)}
+    with closing(CheckpointFile(path)) as file, closing(apsw.Connection(str(path))) as reader:
+        for _ in range(10):
+            save(file, values, compress=True)
+            save(file, dict(rng.sample(sorted(values.items()), 180)), compress=True)
+        assert contents(file) == values
+        assert reader.execute("SELECT sum(length(records)) FROM block").get < 200 * 1000 / 2
+
+
+def test_a_checksum_that_looks_like_a_compressed_block_is_read(path):
+    value = bytes.fromhex("4466d2ca")
+    assert checkpoint_blocks.encode_record(b"key", value)[:4] == zstd.compress(b"")[:4]
+    with closing(CheckpointFile(path)) as file:
+        save(file, {("a", b"key"): value})
+        assert contents(file) == {("a", b"key"): value}
+
+
+@pytest.mark.parametrize("damage", ["substr(records, 1, 30)", "unhex(hex(substr(records, 1, 4)) || 'ffffffffff')"])
+def test_damage_to_a_compressed_block_is_noticed_in_use(path, damage):
+    with closing(CheckpointFile(path)) as file:
+        save(file, {("a", b"key"): bytes(range(256)) * 4}, compress=True)
+        with closing(apsw.Connection(str(path))) as db:
+            db.execute(f"UPDATE block SET records = {damage}")
+        with pytest.raises(CheckpointUnusable, match="the next start rebuilds it"):
+            file.read("a", b"key")
 
 
 def test_a_snapshot_outlasts_the_deletion_of_its_blocks(path):
