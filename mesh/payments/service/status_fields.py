@@ -118,7 +118,7 @@ def courier_loads(views: DeviceViews) -> list[Json]:
             "since_ms": load.since_ms,
             "devices": sorted({name(log_id) for log_id, _ in load.logs}),
         }
-        for load in views.carried.carrying(views.receipts.covers)[:STATUS_UNFINISHED_MAX]
+        for load in views.carried.carrying(views.receipts.safe_seq)[:STATUS_UNFINISHED_MAX]
     ]
 
 

@@ -161,7 +161,7 @@ def observe(device):
         "check": views.checks.answer(*CHECKED),
         "standings": [views.standings.of(card) for card in STANDING_CARDS],
         "fiscal": views.fiscal_marks.newest(BARS[0].certificate.serial),
-        "carried": views.carried.carrying(views.receipts.covers),
+        "carried": views.carried.carrying(views.receipts.safe_seq),
         "phone visits": sorted(views.carried.visits()),
         "backends": list(views.backends.reports()),
         "health": views.health.of(BARS[0].certificate.serial),

@@ -5,6 +5,7 @@ Phones sign nothing, so this only helps operators to locate missing money. It ne
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Final
 
 from mesh.core.row_format import RowFormat
@@ -69,16 +70,13 @@ class PickupsView:
         """Yield a phone, a device's serial, and the time of the phone's last pickup there by that device's clock."""
         return ((phone, *place) for phone, known in self._phones.items() for place in known.places.items())
 
-    def carrying(self, is_safe: Callable[[bytes, int], bool]) -> list[PhoneInTransit]:
-        """Return the phones with unsettled entries, oldest first. `is_safe(log_id, seq)` is True if settled."""
+    def carrying(self, settled_seq: Callable[[bytes], int]) -> list[PhoneInTransit]:
+        """Return the phones with unsettled entries, oldest first, given each log's last settled seq."""
+        settled_seq = cache(settled_seq)  # Over a season, many phones have carried the same logs.
         in_transit = []
         for phone, known in self._phones.items():
-            unsettled = {
-                log_id: {seq: time_ms for seq, time_ms in pickups.items() if not is_safe(log_id, seq)}
-                for log_id, pickups in known.logs.items()
-            }
-            times = [time_ms for pickups in unsettled.values() for time_ms in pickups.values()]
-            if times:
-                heads = tuple(sorted((log_id, max(pickups)) for log_id, pickups in unsettled.items() if pickups))
-                in_transit.append(PhoneInTransit(phone, min(times), heads))
+            heads = [(log, head) for log, pickups in known.logs.items() if (head := max(pickups)) > settled_seq(log)]
+            if heads:
+                times = (ms for log, _ in heads for seq, ms in known.logs[log].items() if seq > settled_seq(log))
+                in_transit.append(PhoneInTransit(phone, min(times), tuple(sorted(heads))))
         return sorted(in_transit, key=lambda courier: (courier.since_ms, courier.phone))

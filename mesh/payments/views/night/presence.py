@@ -270,7 +270,7 @@ def _phone_name(phone: bytes) -> str:
 
 def _phones(holdings: Holdings, visits: Iterable[_Visit], zones: Mapping[int, str]) -> Iterator[Courier]:
     """Yield the phones, most recently seen first. `visits` is in ascending order of time."""
-    loads = holdings.views.carried.carrying(lambda log_id, seq: seq <= holdings.settled_seq(log_id))
+    loads = holdings.views.carried.carrying(holdings.settled_seq)
     logs = {load.phone: [log_id for log_id, _ in load.logs] for load in loads}
     for visit in sorted({visit.phone: visit for visit in visits}.values(), reverse=True)[:CARRYING_PHONES_MAX]:
         geneses = (holdings.geneses.get(log_id) for log_id in logs.get(visit.phone, ()))

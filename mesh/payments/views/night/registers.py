@@ -68,7 +68,7 @@ class _LogReader:
             self._rejected.setdefault(log_id, []).append(seq)
         self._nonces: dict[int, set[bytes]] = {}
         """The sales that each register has had so far. It may sign one again after a restore."""
-        phones = holdings.views.carried.carrying(lambda log_id, seq: seq <= holdings.settled_seq(log_id))
+        phones = holdings.views.carried.carrying(holdings.settled_seq)
         self._carried = merge_heads(head for phone in phones for head in phone.logs)
 
     def read(self, log_ids: Sequence[bytes]) -> list[MoneyLog]:

@@ -37,6 +37,22 @@ def test_phone_that_stays_at_a_busy_bar_for_an_hour_gets_few_records():
     assert 12 <= len(records) <= 17
 
 
+def test_each_log_is_looked_up_once_however_many_pickups_name_it():
+    view, logs, asked = PickupsView(), [bytes([number]) * 16 for number in range(3)], []
+    for seq in range(1, 21):
+        view.fold(encode_pickup(Pickup((seq % 2).to_bytes(8), tuple((log_id, seq) for log_id in logs))), 1000 * seq)
+
+    def settled_seq(log_id):
+        asked.append(log_id)
+        return 17 if log_id == logs[0] else 20
+
+    assert view.carrying(settled_seq) == [
+        PhoneInTransit((0).to_bytes(8), 18_000, ((logs[0], 20),)),
+        PhoneInTransit((1).to_bytes(8), 19_000, ((logs[0], 19),)),
+    ]
+    assert sorted(asked) == logs
+
+
 def test_view_survives_a_restart_and_forgets_the_phone_seen_longest_ago():
     tables, log_id = Tables(), bytes(16)
     view = PickupsView(tables)
@@ -45,7 +61,7 @@ def test_view_survives_a_restart_and_forgets_the_phone_seen_longest_ago():
     view = PickupsView(save(tables))
     view.fold(encode_pickup(Pickup(PHONE, ((log_id, 9),))), 5000)
     view.fold(encode_pickup(Pickup(b"newphone", ((log_id, 3),))), 6000)
-    carrying = view.carrying(unsettled)
+    carrying = view.carrying(lambda log_id: -1)
     assert carrying[0] == PhoneInTransit(PHONE, 1000, ((log_id, 9),))
     assert len(carrying) == CARRYING_PHONES_MAX and (1).to_bytes(8) not in {load.phone for load in carrying}
-    assert view.carrying(lambda log_id, seq: seq <= 3) == [PhoneInTransit(PHONE, 5000, ((log_id, 9),))]
+    assert view.carrying(lambda log_id: 3) == [PhoneInTransit(PHONE, 5000, ((log_id, 9),))]

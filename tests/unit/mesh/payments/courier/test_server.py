@@ -164,7 +164,7 @@ async def test_device_logs_a_phones_pickup(server: Server, nursery: trio.Nursery
     nursery.start_soon(server.phones.log_pickups)
     while "carried" not in server.events:
         await trio.testing.wait_all_tasks_blocked()
-    (carrying,) = server.device.views.carried.carrying(server.device.views.receipts.covers)
+    (carrying,) = server.device.views.carried.carrying(server.device.views.receipts.safe_seq)
     assert carrying.phone.hex() == PHONE
     assert [seq for _, seq in carrying.logs] == [1]
     assert server.events == ["carried"], "one entry at a time, however many phones somebody makes up"
