@@ -69,6 +69,8 @@ class ClosesView:
         self._entries = defaultdict(lambda: defaultdict(dict))
         """By kind, the author's serial and the entry's id."""
         self._companions: dict[tuple[bytes, int], NightMark | SignOff] = {}
+        self._orders: dict[tuple[int, Lane], list[bytes]] = {}
+        """The last result of :meth:`_oldest_first`, by serial and lane."""
 
     # -- Folding ---------------------------------------------------------------------------------------------------
 
@@ -202,8 +204,18 @@ class ClosesView:
     def _oldest_first(self, log_ids: Iterable[bytes]) -> list[bytes]:
         """Order one device's logs so that each follows those that its genesis lists.
 
-        Only logs that do not know of each other, after the loss of a disk, are ordered by the device's clock.
+        Each lists all earlier ones, so the work is quadratic, and is repeated only if the logs have changed.
         """
+        if not (logs := set(log_ids)):
+            return []
+        genesis = self.geneses[min(logs)]
+        key = genesis.certificate.serial, genesis.lane
+        if logs != set(order := self._orders.get(key, [])):
+            order = self._orders[key] = self._sort_logs(logs)
+        return order.copy()
+
+    def _sort_logs(self, log_ids: Iterable[bytes]) -> list[bytes]:
+        """Only logs that do not know of each other, after the loss of a disk, are ordered by the device's clock."""
         times: dict[bytes, int] = {}
         geneses = [(log_id, self.geneses[log_id]) for log_id in sorted(log_ids)]
         for log_id, genesis in sorted(geneses, key=lambda log: (len(log[1].known_heads), log[1].time_ms)):

@@ -4,7 +4,7 @@ Each money log states its night, and so does each close. No clock takes part, an
 """
 
 from collections import defaultdict
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final
 
@@ -151,21 +151,23 @@ class _DeviceNights:
         )
         own_closes = (close.night for close in record.closes if not close.by_manager)
         self._current = max(record.stated_night, self._last_sold, *own_closes)
+        self._opened = {mark.night for mark in record.marks if mark.event is NightEvent.OPENED}
 
     def known(self, first: int, last: int) -> dict[bytes, int]:
-        nights = (spans for night, spans in self.spans.items() if first <= night <= last)
+        return self._heads(spans for night, spans in self.spans.items() if first <= night <= last)
+
+    def _heads(self, nights: Iterable[Mapping[bytes, range]]) -> dict[bytes, int]:
         return merge_heads((log, min(self._record.known[log], span[-1])) for one in nights for log, span in one.items())
 
     def part(self, night: int) -> DeviceNight:
         record, spans = self._record, self.spans[night]
-        known = self.known(night, night)
+        known = self._heads([spans])
         close = record.close_for(night, known)
         write_off = record.write_off_for(night, known)
         write_off = write_off or self._unnumbered.write_off_for(record, night, last_sold=self._last_sold)
         if close is not None and close.night > night:  # It may have moved on before the evening was over.
             known = self.known(night, close.night)
         is_reopened = close is None and record.has_closed(night)
-        was_opened = any(mark.event is NightEvent.OPENED and mark.night == night for mark in record.marks)
         return DeviceNight(
             device=record.device,
             spans={log_id: span for log_id, span in spans.items() if log_id in record.logs},
@@ -175,6 +177,6 @@ class _DeviceNights:
             is_reopened=is_reopened,
             has_later_sales=is_reopened or self._last_sold > night,
             current_night=self._current,
-            has_opened=bool(spans) or was_opened or not any(one.night == night - 1 for one in record.closes),
+            has_opened=bool(spans) or night in self._opened or not any(record.closes_of(night - 1)),
             numbers_nights=record.numbers_nights,
         )

@@ -1,7 +1,11 @@
 """What is recorded about one selling device: its money logs, its closes, and the managers' decisions about it."""
 
+from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import chain, takewhile
+from operator import attrgetter
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Lane
@@ -12,6 +16,9 @@ from mesh.payments.entries.night_mark import NightEvent, NightMark, SignOff, Sig
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.closes import Signed
 from mesh.payments.views.night.division import Close, WriteOff
+
+_NIGHT: Final = attrgetter("night")
+_LOG_AND_SEQ: Final = attrgetter("log_id", "seq")
 
 
 def merge_heads(heads: Iterable[tuple[bytes, int]]) -> dict[bytes, int]:
@@ -37,7 +44,17 @@ class DeviceRecord:
         """The night of each money log that states one."""
         self.marks = [mark.body for mark in views.closes.marks(device.serial)]
         self.close_entries = views.closes.closes(device.serial)
-        self.closes = [*self._own_closes(), *self._managers_closes()]
+        self.closes = sorted([*self._own_closes(), *self._managers_closes()], key=_NIGHT)
+        """In the order of their nights."""
+
+    def add_close(self, close: Close) -> None:
+        insort(self.closes, close, key=_NIGHT)
+
+    def closes_of(self, night: int) -> Iterator[Close]:
+        return takewhile(lambda close: close.night == night, self._closes_since(night))
+
+    def _closes_since(self, night: int) -> list[Close]:
+        return self.closes[bisect_left(self.closes, night, key=_NIGHT) :]
 
     def _own_closes(self) -> Iterator[Close]:
         for entry in self.close_entries:
@@ -53,16 +70,24 @@ class DeviceRecord:
     def known(self) -> dict[bytes, int]:
         """The last seq that is known to exist in each money log: the stored ones, oldest first, and then the others."""
         view, serial = self._views.closes, self.device.serial
-        named = [head for close in self.close_entries for head in close.body.money]
-        named += filter(None, (end.body.money for end in view.shutdowns(serial)))
+        closed = chain.from_iterable(close.body.money for close in self.close_entries)
+        stopped = filter(None, (end.body.money for end in view.shutdowns(serial)))
         cutoffs = (item for one in self._views.trust.revocations.holding(serial) for item in one.cut.items())
         heads = [
             *((log_id, view.last_seq(log_id)) for log_id in self.logs),
-            *((head.log_id, head.seq) for head in named),
+            *dict.fromkeys(map(_LOG_AND_SEQ, chain(closed, stopped))),  # Each close repeats the earlier heads.
             *((log_id, position.seq) for log_id, position in cutoffs),
-            *(head for close in self.closes if close.by_manager for head in close.heads.items()),
+            *(head for close in self._managers_closes() for head in close.heads.items()),
         ]
         return merge_heads((log_id, seq) for log_id, seq in heads if seq and self._may_be_own_money(log_id))
+
+    def oldest_first(self, log_ids: Iterable[bytes]) -> list[bytes]:
+        """Put some of the `known` logs in that order."""
+        return sorted(log_ids, key=self._ranks.__getitem__)
+
+    @cached_property
+    def _ranks(self) -> dict[bytes, int]:
+        return {log_id: rank for rank, log_id in enumerate(self.known)}
 
     def _may_be_own_money(self, log_id: bytes) -> bool:
         genesis = self._views.closes.geneses.get(log_id)
@@ -97,8 +122,11 @@ class DeviceRecord:
 
         The device's own close also ends all earlier nights. A manager closes one night only.
         """
+        first = self._first_close(night)
+        if first is None or all(first.heads.get(log_id, 0) >= seq for log_id, seq in known.items()):
+            return first  # The usual case, in which the closes of all earlier nights can add nothing.
         heads: dict[bytes, int] = {}
-        for close in sorted(self.closes, key=lambda close: close.night):
+        for close in self.closes:
             if close.by_manager and close.night > night:
                 continue
             heads |= {log: close.heads[log] for log in known if close.heads.get(log, 0) > heads.get(log, 0)}
@@ -108,16 +136,26 @@ class DeviceRecord:
 
     def has_closed(self, night: int) -> bool:
         """Return True if there is a close for the night, whether or not it covers everything."""
-        return any(close.night == night or (close.night > night and not close.by_manager) for close in self.closes)
+        return self._first_close(night) is not None
+
+    def _first_close(self, night: int) -> Close | None:
+        return next((one for one in self._closes_since(night) if one.night == night or not one.by_manager), None)
 
     def write_off_for(self, night: int, known: Mapping[bytes, int]) -> WriteOff | None:
         """Return a write-off that applies to the night and covers `known`."""
-        for body in (entry.body for entry in self.sign_offs):
-            is_lost = body.type is SignOffType.LOST and (night <= body.night or not self._has_returned(body.heads))
+        for entry in self.sign_offs:
+            body = entry.body
+            is_lost = body.type is SignOffType.LOST and (night <= body.night or entry.id not in self._lapsed)
             is_excused = body.type is SignOffType.WRITTEN_OFF and night == body.night
             if (is_lost or is_excused) and self.covers(body.heads, known):
                 return WriteOff(is_lost, body.reason)
         return None
+
+    @cached_property
+    def _lapsed(self) -> set[bytes]:
+        """The ids of the write-offs for good since which the device has returned."""
+        lost = (entry for entry in self.sign_offs if entry.body.type is SignOffType.LOST)
+        return {entry.id for entry in lost if self._has_returned(entry.body.heads)}
 
     def _has_returned(self, heads: Mapping[bytes, int]) -> bool:
         """Return True if the device has sold, started, closed or changed nights beyond a write-off's heads."""

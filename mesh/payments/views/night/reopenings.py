@@ -39,7 +39,7 @@ def with_reopenings(night: Night, archives: Sequence[NightEndBody], records: Map
 
 def _after_break(night: int, part: DeviceNight, record: DeviceRecord) -> list[bytes]:
     """Return the reopenings of a device that closed again much later. Without an archive, only its clock shows that."""
-    earlier = (one.time_ms for one in record.closes if one.night == night and not one.by_manager)
+    earlier = (one.time_ms for one in record.closes_of(night) if not one.by_manager)
     if part.close is None or part.close.time_ms - min(earlier, default=part.close.time_ms) < _BREAK_MS:
         return []
     return _find_reopenings(night, part, record, None)
@@ -49,12 +49,12 @@ def _find_reopenings(night: int, part: DeviceNight, record: DeviceRecord, row: R
     """Return the logs that may have sales after both an archive and a close or write-off of the device."""
     if record.is_revoked or not record.numbers_nights:
         return []
-    logs = [log_id for log_id in record.known if log_id in part.known]
+    logs = record.oldest_first(part.known)
     if row is not None and row.last_log:
         last = next((at for at, log_id in enumerate(logs) if log_id[:PREFIX_BYTES] == row.last_log), len(logs))
         is_finished = row.is_closed or part.close is None  # Otherwise it may have grown since the archive.
         logs = logs[last + is_finished :]
-    signed = [close.heads for close in record.closes if close.night == night] + _write_offs(record, night)
+    signed = [close.heads for close in record.closes_of(night)] + _write_offs(record, night)
     unknown_night = night if part.close is None else part.close.night
     return [
         log_id
@@ -69,7 +69,7 @@ def _require_confirmation(night: int, part: DeviceNight, record: DeviceRecord, l
     others = tuple(log_id for log_id in logs if log_id not in part.known)
     if not others or part.current_night > night or record.is_revoked:
         return part
-    is_confirmed = any(close.night == night and all(map(close.names, others)) for close in record.closes)
+    is_confirmed = any(all(map(close.names, others)) for close in record.closes_of(night))
     is_given_up = any(one.body.type is SignOffType.LOST for one in record.sign_offs) or any(
         heads.keys() >= set(others) for heads in _write_offs(record, night)
     )

@@ -58,14 +58,14 @@ class UnnumberedHistory:
         entries, previous, suffix = record.close_entries, 0, serial_suffix(record.device.serial)
         for night, part in self._parts(record):
             if part.close is not None:
-                record.closes.append(close_from(part.close, night))
+                record.add_close(close_from(part.close, night))
                 entries, previous = [one for one in entries if one.id not in part.passed_closes], night
         for entry in entries:
             if entry.body.is_final and self._views.closes.companion(entry) is None:
                 heard = self._newest_heard(entry.body, suffix)
                 due = next(night for night in count(previous + 1) if not self._is_excused(record, night))
                 previous = max(previous, min(heard, due))
-                record.closes.append(close_from(entry, previous))
+                record.add_close(close_from(entry, previous))
 
     def _newest_heard(self, close: CloseBody, suffix: bytes) -> int:
         """Return the newest night in which the author of a close knew of a sale."""
@@ -121,6 +121,8 @@ class UnnumberedHistory:
 
         `last_sold` is the last night in which the device has money.
         """
+        if not self._write_offs:
+            return None
         archived = next((part.write_off for number, part in self._parts(record) if number == night), None)
         last_closed = max((close.night for close in record.closes), default=0)
         has_returned = record.stated_night or (last_closed and not night > last_sold > last_closed)
