@@ -136,7 +136,12 @@ class Endpoints(ABC):
     async def _plan_transfers(self, state: DeviceState, request: InventoryRequest) -> tuple[VisitPlan, dict[str, Json]]:
         summaries = {key: self._read_summary(key, zone) for key, zone in request.summaries.items()}
         inventory = Inventory(
-            request.names, list(summaries.values()), request.budget_bytes, request.is_remote, request.round_bytes
+            request.names,
+            list(summaries.values()),
+            request.budget_bytes,
+            request.is_remote,
+            request.round_bytes,
+            request.sizes,
         )
         plan = await self.chunks.plan(state, inventory)
         missing_summaries = [key for key, summary in summaries.items() if summary.text is None]

@@ -42,6 +42,8 @@ class Inventory:
     """True if the chunks travel over mobile data. The phone then gets only what one of its summaries lacks."""
     round_bytes: int | None = None
     """The size of a round that suits the link of a relaying phone. Chunks are cut to fit."""
+    sizes: Mapping[ChunkName, int] = field(default_factory=dict)
+    """The bytes with which chunks were offered. They save reading those, and a false one harms only this phone."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +107,7 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
         index.with_read_limit(PLAN_READ_BYTES_MAX),
         stores,
         EntryAges(logs, index, stores, device.silence_ms),
-        carried=carried,
+        carried={name: phone.sizes.get(name) for name in carried},
         stored=stored,
         budget_bytes=phone.budget_bytes,
         is_remote=phone.is_remote,

@@ -13,7 +13,7 @@ A chunk that the phone already has counts like a new one. The load is therefore 
 """
 
 import heapq
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain
@@ -72,6 +72,7 @@ class _Part:
 class Load:
     """The selection for one phone, which has the chunks `carried`. This device has those in `stored` too.
 
+    `carried` has their sizes. Where the phone has stated none, the chunk is read and compressed to learn it.
     A phone that `is_remote` pays for its data, so no new chunk repeats entries that it has.
     """
 
@@ -82,7 +83,7 @@ class Load:
         stores: Stores,
         ages: EntryAges,
         *,
-        carried: Collection[ChunkName],
+        carried: Mapping[ChunkName, int | None],
         stored: Collection[ChunkName],
         budget_bytes: int,
         is_remote: bool = False,
@@ -270,7 +271,9 @@ class Load:
         """Select a chunk that is on the phone. One that this device lacks is kept anyway, and is not charged."""
         if part.name in self.selected or part.name not in self._stored:
             return True
-        size = self._index.size_of(self._stores, log.state, self._index.covered_by(self._stores, log.state, part.name))
+        if (size := self._carried[part.name]) is None:
+            segments = self._index.covered_by(self._stores, log.state, part.name)
+            size = self._index.size_of(self._stores, log.state, segments)
         return self._select(tier, Chunk(part.name, size))
 
     def _select(self, tier: Tier, chunk: Chunk, replaced: Collection[ChunkName] = ()) -> bool:

@@ -2,7 +2,7 @@
 
 import json
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, NamedTuple
 
@@ -50,6 +50,8 @@ class InventoryRequest:
     """True if the phone asks over the internet, and so is not at this device."""
     round_bytes: int | None = None
     """The size of a round that suits the phone's mobile link, if it says."""
+    sizes: dict[ChunkName, int] = field(default_factory=dict)
+    """The bytes with which chunks were offered to the phone, as far as it says."""
 
 
 def parse_inventory(body: bytes) -> InventoryRequest:
@@ -67,10 +69,13 @@ def parse_inventory(body: bytes) -> InventoryRequest:
         raise BadParcel(f"'phone' must have {_PHONE_ID_BYTES} bytes, and 'names' must be a list")
     if type(budget_bytes) is not int or budget_bytes < 0:
         raise BadParcel("'budget' must be a number of bytes")
-    chunks = {parse_chunk_name(str(name)) for name in names}
+    if not isinstance(stated := inventory.get("sizes", []), list):
+        raise BadParcel("'sizes' must be a list")
+    chunks = [parse_chunk_name(str(name)) for name in names]
+    sizes = {name: size for name, size in zip(chunks, stated, strict=False) if type(size) is int and size > 0}
     clock = inventory.get("unix_ms")
     unix_ms = clock if type(clock) is int and 0 <= clock <= TIME_MS_MAX else None
-    return InventoryRequest(phone, chunks, zones, visits, min(budget_bytes, LOAD_BYTES_MAX), unix_ms)
+    return InventoryRequest(phone, set(chunks), zones, visits, min(budget_bytes, LOAD_BYTES_MAX), unix_ms, sizes=sizes)
 
 
 def parse_summary_id(text: str) -> str:

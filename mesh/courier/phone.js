@@ -7,6 +7,7 @@ const FILE_NOTICE_MS = 60000;
 const REPLAN_MS = 15000; // Directions also change when only time passes.
 const PAUSE_PER_PLAN_TIME = 4; // A phone that stays at a busy device takes at most a fifth of its time.
 const NAMES_MAX = 14000; // These fit into one request. An overfull phone lists the rest after it has dropped some.
+const SIZES_MAX = 4096; // An overfull phone's request has no room for the sizes of its chunks.
 const ERROR_PREFIX = "Refused: "; // Marks errors from a tapmesh device, as opposed to another server at the same address.
 
 // `here` describes the device in range (null if none), and `visit` the progress of the exchange with it.
@@ -106,7 +107,8 @@ const reclaimSales = () => markAll([...carried.values()], (chunk) => chunk.open 
 async function sendInventory() {
   const names = [...carried.keys()].slice(0, NAMES_MAX);
   const listed = summariesExcept(here.place).filter((one) => !here.revoked?.includes(one.zone)).map(({ id, zone }) => ({ id, zone }));
-  const inventory = { phone, names, summaries: listed, visits: recentVisits(), unix_ms: Date.now() };
+  const sizes = names.length <= SIZES_MAX ? names.map((name) => carried.get(name).bytes) : [];
+  const inventory = { phone, names, sizes, summaries: listed, visits: recentVisits(), unix_ms: Date.now() };
   return json(await send("POST", "/carry", JSON.stringify(inventory), PROCESSING_TIMEOUT_MS));
 }
 

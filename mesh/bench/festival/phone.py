@@ -36,7 +36,7 @@ async def measure_phone(directory: FestivalDirectory) -> Figures:
         "urgent_wall_s": visit.urgent_wall_s,
         "urgent_mb": round(visit.urgent_bytes / 1e6, 2),
         "offered_mb": round(visit.size_bytes / 1e6, 2),
-        "chunks": len(visit.names),
+        "chunks": len(visit.sizes),
         "visit_cpu_s": round(after.cpu_s - before.cpu_s, 2),
         "visit_wall_s": visit.elapsed_s(),
         "peak_mb": after.peak_mb,
@@ -48,7 +48,8 @@ class _Visit:
 
     def __init__(self, connection: HTTPConnection) -> None:
         self._connection, self._started_at = connection, time.monotonic()
-        self.names: list[str] = []
+        self.sizes: dict[str, int] = {}
+        """The offered size of each chunk that the phone has, by name."""
         self.has_more = False
         self.size_bytes = self.urgent_bytes = 0
         self.urgent_wall_s: float | None = None
@@ -57,22 +58,28 @@ class _Visit:
         return round(time.monotonic() - self._started_at, 2)
 
     def request_offers(self) -> list[dict[str, Any]]:
-        inventory = json.dumps({"phone": bytes(PHONE_ID_BYTES).hex(), "names": self.names})
-        plan = json.loads(self._request("POST", "/carry", inventory))
+        inventory = {"phone": bytes(PHONE_ID_BYTES).hex(), "names": [*self.sizes], "sizes": [*self.sizes.values()]}
+        plan = json.loads(self._request("POST", "/carry", json.dumps(inventory)))
+        self._delete(plan["drop"])
         offers: list[dict[str, Any]] = plan["take"]
         self.has_more = plan["more"]
-        if not set(self.names).isdisjoint(offer["name"] for offer in offers):
+        if not self.sizes.keys().isdisjoint(offer["name"] for offer in offers):
             raise InvalidMeasurement("the reader offers a chunk that the phone already has")
         return offers
 
     def download(self, offers: list[dict[str, Any]]) -> None:
         for offer in offers:
             size = len(self._request("GET", f"/parcel/{offer['name']}"))
-            self.names.append(offer["name"])
+            self.sizes[offer["name"]] = offer["bytes"]
+            self._delete(offer["replaces"])
             self.size_bytes += size
             if offer["urgent"] or offer["open"]:
                 self.urgent_bytes += size
                 self.urgent_wall_s = self.elapsed_s()
+
+    def _delete(self, names: list[str]) -> None:
+        for name in names:
+            self.sizes.pop(name, None)
 
     def _request(self, method: str, path: str, body: str | None = None) -> bytes:
         self._connection.request(method, path, body)

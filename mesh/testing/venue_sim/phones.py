@@ -218,8 +218,11 @@ class SimPhone:
             return
         self._state = server.state
         summaries = [summary for name, summary in reversed(self._summaries.items()) if name != server.process.name]
-        plan = server.plan(Inventory(self._chunks.keys(), summaries[:SUMMARIES_PER_PHONE_MAX], self._config.load_bytes))
-        self._follow_plan(session, server, plan)
+        sizes = {name: carried.offer.chunk.size_bytes for name, carried in self._chunks.items()}
+        phone = Inventory(
+            self._chunks.keys(), summaries[:SUMMARIES_PER_PHONE_MAX], self._config.load_bytes, sizes=sizes
+        )
+        self._follow_plan(session, server, server.plan(phone))
 
     def _follow_plan(self, session: int, server: SimChunkServer, plan: VisitPlan) -> None:
         for name in plan.drop:

@@ -129,6 +129,7 @@ class Phone:
         inventory = {
             "phone": "00" * 8,
             "names": list(self.parcels),
+            "sizes": [self.offers.get(name, {}).get("bytes") for name in self.parcels],
             "summaries": [{"id": summary.id, "zone": summary.zone} for _, summary in met],
             "visits": [{"zone": summary.zone, "bar": name, "age_ms": 0, "outcome": "synced"} for name, summary in met],
             "budget": self.budget,
