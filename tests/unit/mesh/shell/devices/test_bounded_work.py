@@ -1,6 +1,7 @@
 """How much a register does in one step of its event loop, and how much it writes in one sync."""
 
 from dataclasses import replace
+from random import Random
 
 import pytest
 import trio
@@ -58,7 +59,7 @@ async def test_no_sync_of_a_register_writes_more_than_two_parts(directory, syncs
         await open_journal(device)
         table = device.views.tables.open("filler")
         for number in range(2000):
-            table[number.to_bytes(8)] = bytes(1000)
+            table[number.to_bytes(8)] = Random(number).randbytes(1000)  # Zeros would be compressed.
         for batch in runs_of(log, length=5):
             deliver(device, log, batch)
         await trio.sleep(SAVE_S)
