@@ -139,6 +139,7 @@ async def test_large_entries_of_one_author_do_not_displace_other_sales(site):
 @pytest.mark.full
 async def test_visit_reads_the_budget_and_then_only_what_is_new(site, monkeypatch):
     log, phone, read = site.log("bar", 4000), Phone(budget=BUDGET), []
+    await site.near.device.verifier.wait_idle()  # It reads the log too.
     read_batch = BatchStore.read_batch
 
     def counting(self, log_id, segment):
