@@ -143,6 +143,7 @@ class Host(ABC):
         self.node.inbox.step_entries = STEP_ENTRIES_MAX
         self.replica.limit_writes(BACKGROUND_WRITE_BYTES)
         self.checkpoints.commit_bytes = BACKGROUND_WRITE_BYTES
+        self.checkpoints.compresses = True
 
     def usage(self, lane: Lane) -> Usage:
         """Return this device's live quota usage in a lane."""
@@ -348,7 +349,7 @@ class Host(ABC):
             self._spawn(self._flush_fork_writes)
         else:
             self._changed_logs.add(log_id)
-            self.replica.put(work, size)
+            self.replica.put(work, size, log_id)
 
     def _take_changed_heights(self) -> dict[bytes, int]:
         """Return the heights of the changed logs. Called between events, when every accepted batch is queued."""
