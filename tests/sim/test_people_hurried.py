@@ -28,6 +28,12 @@ REPLACED_AT_A_LOST_TILL = "partition@B lose_wristband ask_at_till@B lose@B buy"
 READ_BY_A_VOIDED_SALE = "top_up@B=30 partition buy lose buy lose_wristband ask_at_till void_sale"
 
 STORIES = {
+    "untrusted_repeat_of_a_cancelled_top_up_is_decided_once": (
+        "top_up=300 top_up=50#8!dc restart top_up=50 steal#8 revoke buy@B tills:1 bars:2"
+    ),
+    "kept_top_up_counts_once_after_a_written_off_night": (
+        "top_up partition@B copy top_up@B=30#7!ac thief.buy@B=1 copy thief.buy@B=20 end_event"
+    ),
     "clones_purchases_after_a_gap_are_reimbursed": (
         "top_up=50 copy partition@A partition@B partition@C buy=5 thief.buy@C thief.buy@C=2 thief.buy@B=2 "
         "thief.buy@B=2 thief.buy lose@B"
@@ -226,7 +232,11 @@ def test_many_seeds(seed):
 
 @pytest.mark.full
 @pytest.mark.parametrize(
-    "seed", [600029, 600203], ids=["clone_beside_a_posted_top_up", "reimbursed_replacement_pays_its_charge"]
+    "seed",
+    [
+        pytest.param(600029, id="clone_beside_a_posted_top_up"),
+        pytest.param(600203, id="reimbursed_replacement_pays_its_charge"),
+    ],
 )
 def test_seed_that_has_failed(seed):
     outcome = run_history(draw_history(seed, is_hurried=True))

@@ -54,10 +54,10 @@ class GapDrafter:
 
     def draft_gap(self, gap: HistoryGap, credited_minor: int) -> Iterator[UnpostedTaps]:
         """Yield one or two drafts. `credited_minor` is what a manager has already credited for lost top-ups."""
-        doubt = self._writers.find_doubt(gap)
-        if doubt is Doubt.IN_SERVICE and self._is_forgotten_top_up(gap):  # Its own adjustment has the amount.
+        if self._is_forgotten_top_up(gap):  # Its own adjustment has the amount.
             yield UnpostedTaps(self._draft(gap, None), device=None, doubt=None, purchases_minor=0)
             return
+        doubt = self._writers.find_doubt(gap)
         device = self._writers.choose_device(gap, doubt)
         first_night = self._nights.of_gap(gap, device, may_reopen=self._rules.confirms_reopenings)
         last_night = self._nights.after_gap(gap)
@@ -103,7 +103,7 @@ class GapDrafter:
         if not posted or sum(body.top_ups_minor - body.sales_minor for body in posted) != gap.change_minor:
             return
         device = self._writers.choose_device(gap, None)
-        before, after = (self._split(one, device, credited_minor=0) for one in (gap, gap.from_own_history()))
+        before, after = (self._split(history, device, credited_minor=0) for history in (gap, gap.from_own_history()))
         top_ups_minor = after.top_ups_minor - before.top_ups_minor
         at_till = max(posted, key=lambda body: abs(body.top_ups_minor))
         at_bar = max(posted, key=lambda body: body.sales_minor)
@@ -162,6 +162,8 @@ class GapDrafter:
         The record may as well be that of the cancelled tap, so the guest gets such a top-up, and pays for no such sale.
         """
         if not (gap.is_cancelled and gap.is_change_exact and self._rules.pays_repeated_sales):
+            return None
+        if gap.is_untrusted:  # The repeat has an entry, from which it is drafted.
             return None
         subject = second_subject(gap.record.hash)
         aborting_keys = self._views.cards.given_up_by(gap.record.hash)
