@@ -405,7 +405,7 @@ def _shows_sale_as_payout(festival: Festival, taps: list[Deal], draft: Callable[
 
 
 def _check_ticket(festival: Festival, guest: Guest, band: Wristband, real: list[Deal], signed: AdjustmentPlan) -> None:
-    """Reject a lost load if its ticket has been loaded again, or cancelled."""
+    """Reject a lost load if any of its ticket has been loaded again, or cancelled. The shop refunds the rest."""
     office = festival.venue.office.name
     in_service = {one.name for one in festival.venue.readers}
     known = [
@@ -413,8 +413,8 @@ def _check_ticket(festival: Festival, guest: Guest, band: Wristband, real: list[
     ]
     lost = [one for one in real if one.flow is Flow.TICKET and one not in known]
     cents, left = sum(one.amount for one in lost), guest.credit - sum(one.amount for one in known) - guest.recovered
-    if left > 0:
-        guest.recovered += min(left, cents)
+    if left >= cents:
+        guest.recovered += cents
         # One kind of amount applies to the whole gap, so the books have a replacement beside it as ticket credit too.
         as_tickets = (deal for one in signed.adjustments if one.top_ups_minor > 0 for deal in writes_of(one, real))
         guest.recovered += sum(deal.amount for deal in as_tickets if lost and deal.flow is Flow.MOVE)
@@ -425,7 +425,7 @@ def _check_ticket(festival: Festival, guest: Guest, band: Wristband, real: list[
         for adjustment in (one for one in signed.adjustments if one.top_ups_minor > 0):
             _cancel(festival, adjustment)
     credits_ = [one for one in real if one.amount > 0 or one.flow is Flow.TICKET]
-    if lost and (0 < left < cents or any(one.flow is not Flow.TICKET or one.amount < 0 for one in credits_)):
+    if lost and any(one.flow is not Flow.TICKET or one.amount < 0 for one in credits_):
         for deal in credits_:
             deal.is_guessed = True
 
