@@ -93,6 +93,25 @@ def test_command_fetches_blocks_and_publishes_with_one_load_of_the_manager(tmp_p
     assert till.tap("topup 20")["event"] == "red"
 
 
+def test_command_names_the_registers_that_may_lack_a_block(tmp_path, stack, monkeypatch):
+    office = create_office(tmp_path / "event")
+    till, bar = Reader(enrol(office, "Entrance", "till"), stack), Reader(enrol(office, "Bar", "reader"), stack)
+    till.start()
+    number = till.tap("topup 20")["wristband"]
+    peer = f"--peer=127.0.0.1:{till.program.first('ready')['port']}"
+    bar.start(peer)
+    bar.program.until("in_step")
+    stop(bar.program)
+    monkeypatch.setattr("mesh.office.publishing._NEXT_S", 0)
+    options = (f"--venue={office}", "--no-mdns", "--interface=127.0.0.1", peer)
+    for undo in ((), ("--undo",)):
+        output = CliRunner().invoke(main, ["cases", "block", number, *undo, *options]).output
+        assert "may not have this change yet:\n    Bar\n" in output, output
+
+    listed = CliRunner().invoke(main, ["venue", "revoke", "manager", "--list", options[0]]).output
+    assert f" block of wristband {number}" in listed and f" unblock of wristband {number}" in listed, listed
+
+
 def test_stall_replaces_by_number_and_pays_out_without_a_pin(tmp_path, stack):
     trio.run(make_stall, tmp_path / "stall", "Stall", Currency("EUR", 2), ())
     stall = Reader(tmp_path / "stall", stack)

@@ -37,7 +37,7 @@ from mesh.commands.output import echo, echo_lines
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError, PeerError
 from mesh.limits import DOUBLE_SPEND_BYTES_MAX
-from mesh.office.blocks import block_wristband, unblock_wristband
+from mesh.office.blocks import block_wristband, find_delivery, unblock_wristband
 from mesh.office.cases import record_charge, record_decision, record_top_up_credit
 from mesh.office.location import is_venue, remember_venue
 from mesh.payments.entries.case_decision import CaseAction
@@ -46,6 +46,7 @@ from mesh.payments.service.cases import open_cases
 from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
 from mesh.payments.views.wristbands.cases import find_cases, prove_case, select_case
 from mesh.payments.views.wristbands.evidence import InvalidProof, verify_proof
+from mesh.payments.views.wristbands.number import find_wristband
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.system.files import read_file, write_new_file
 from mesh.shell.system.lock import StoreInUse
@@ -352,8 +353,13 @@ def block(number: str, venue: Path, *, undo: bool, **network: Any) -> None:
     async def act(manager: Device) -> None:
         echo(await (unblock_wristband if undo else block_wristband)(manager, number))
 
+    def find_unconfirmed(manager: Device) -> list[str]:
+        return find_delivery(manager.views, find_wristband(number, manager.cards.known_cards())).unconfirmed
+
     if_unreached = "No device was reached, so this is not published yet"
-    act_and_publish(venue, network, act, if_unreached=if_unreached, if_unfetched=NOT_FETCHED)
+    act_and_publish(
+        venue, network, act, if_unreached=if_unreached, if_unfetched=NOT_FETCHED, find_unconfirmed=find_unconfirmed
+    )
 
 
 def _report(venue: Path, publication: Publication, document: Fields | None) -> None:

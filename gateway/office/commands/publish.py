@@ -4,7 +4,7 @@ The office records its changes in the log of its manager device. Publishing runs
 office that was restored from a backup recover the enrolments and revocations that it has lost.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
@@ -15,7 +15,13 @@ import click
 import trio
 
 from gateway.office.confirmations import ListConfirmations
-from gateway.office.text.office_warnings import list_status_lines, merge_lines, unknown_zone_lines, unreached_lines
+from gateway.office.text.office_warnings import (
+    list_status_lines,
+    merge_lines,
+    unconfirmed_lines,
+    unknown_zone_lines,
+    unreached_lines,
+)
 from mesh.commands.options import interface_option, option_group, venue_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.unpublished import has_devices, print_notice, report_unpublished, tracking_sync
@@ -64,6 +70,8 @@ class Publication:
     ledger: str | None = None
     """The ledger's address, if the office knows one."""
     ledger_warning: str = ""
+    find_unconfirmed: Callable[[Device], Iterable[str]] = lambda manager: ()
+    """Names the registers that are not known to have the command's own change."""
     _discovered: dict[str, PeerFound] = field(default_factory=dict)
     """Shared by the rounds, because discovery reports each device only once."""
 
@@ -118,6 +126,8 @@ class Publication:
         if (config := view.document()) is not None:
             self.warnings += unknown_zone_lines(publishing, config.zones)
         self.warnings += unreached_lines(publishing)
+        with program.device.views.changing:
+            self.warnings += unconfirmed_lines(set(self.find_unconfirmed(program.device)).difference(self.reached))
         confirmations = ListConfirmations(self.venue / MANAGER_DIRECTORY)
         confirmations.record_round(program.device, publishing.reached.values())
         if self.reached and publishing.unreached():
@@ -277,6 +287,7 @@ def act_and_publish(
     *,
     if_unreached: str,
     if_unfetched: str = "",
+    find_unconfirmed: Callable[[Device], Iterable[str]] = lambda manager: (),
 ) -> None:
     """Like :func:`decide_and_publish` for an action that asks nothing, so the manager needs to be loaded only once.
 
@@ -288,6 +299,7 @@ def act_and_publish(
         if if_unfetched and not fetch.reached:
             click.echo(if_unfetched, err=True)
         await action(manager)
+        fetch.find_unconfirmed = find_unconfirmed
 
     open_authority(venue / AUTHORITY_DIRECTORY)
     if not has_devices(venue):

@@ -102,6 +102,12 @@ def unreached_lines(result: PublishingRound) -> Iterator[str]:
     yield "  They can get updates from other devices or a courier. To be sure, publish again on their network."
 
 
+def unconfirmed_lines(registers: Collection[str]) -> Iterator[str]:
+    if registers:
+        yield "NOT CONFIRMED: these registers may not have this change yet:"
+        yield from name_lines(registers)
+
+
 def list_status_lines(lacking: Mapping[DeviceCertificate, Sequence[str]]) -> Iterator[str]:
     """Summarise the Lists page's table. `lacking` has each bar with the lists that it has not confirmed."""
     if lacking:

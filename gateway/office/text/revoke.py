@@ -14,9 +14,11 @@ from mesh.office.cutoff.plan import CutoffPlan, CutoffPosition, CutoffPreset, as
 from mesh.office.cutoff.timeline import TimelineRow, build_timeline, cutoff_before
 from mesh.office.revoke import DeviceRecord, RevocationPreview
 from mesh.payments.entries.sale import decode_sale
+from mesh.payments.entries.sold_out import decode_sold_out
 from mesh.payments.entries.table import kind_name
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import Transaction
+from mesh.payments.entries.wristband_block import decode_wristband_block
 from mesh.payments.formatting.labels import (
     describe_device,
     format_entries,
@@ -95,6 +97,11 @@ def _describe(entry: HistoryEntry, money: _Money) -> str:
         if entry.kind == Kind.SALE:
             sale = decode_sale(entry.body)
             return f"receipt {sale.number}, {money(sum(tender.amount_minor for tender in sale.tenders))}"
+        if entry.kind == Kind.WRISTBAND_BLOCK:
+            block = decode_wristband_block(entry.body)
+            return f"{'unblock' if block.is_lifted else 'block'} of wristband {wristband_number(block.wristband)}"
+        if entry.kind == Kind.SOLD_OUT:
+            return "product sold out" if decode_sold_out(entry.body).is_sold_out else "product back on sale"
     return _kind(entry.kind)
 
 
