@@ -10,7 +10,7 @@ from typing import Final
 from mesh.core.kinds import Operation
 from mesh.messages import _, join_with_word
 from mesh.payments.entries.completed_top_up import CompletedTopUp
-from reader.orders.intent import Basket
+from reader.orders.intent import Basket, Intent
 from reader.orders.operations import CREDIT
 from reader.tap.phases import Armed, Idle
 from reader.tap.state import TapContext, TapState
@@ -68,6 +68,12 @@ def describe_sync(sync: Basket, presented: PresentedWristband, context: TapConte
         payments, conjunction = sorted({one for one in payments if one[0] == added_minor}), _("or")
     named = (_("{amount} at {device}").format(amount=money(minor), device=till) for minor, till in payments)
     return ADDED_INSTEAD.format(payment=join_with_word(conjunction, named) or money(added_minor))
+
+
+def describe_kept(top_up: Intent, context: TapContext) -> str:
+    """Name this till's kept top-up, which an order of the same amount has found on the wristband."""
+    assert context.terms is not None
+    return ADDED_INSTEAD.format(payment=context.terms.currency.format(top_up.amount_minor))
 
 
 def _may_repeat(basket: Basket) -> bool:

@@ -291,6 +291,9 @@ def _resolve_earlier_tap(
                 asking = ConfirmingServed(intent, armed, read.began_us)
                 return notify(replace(state, phase=asking), TapNotice.ASK_SERVED, intent)
             case False, (TornTapVerdict.WRITTEN | TornTapVerdict.MOVED_ON):
+                if opened.is_paid and armed and armed.is_same_order(intent):
+                    text = completion.describe_kept(intent, context)
+                    state = replace(state, instead_of_order=intent.tap_id, added_instead=text)
                 return commit(state, intent, read.began_us, still_armed)
             case False, (TornTapVerdict.NOT_WRITTEN | TornTapVerdict.SPENT_ELSEWHERE) if intent.is_paid_by_card and (
                 deferred := payment_flow.defer_to_saved_order(state, intent)
@@ -332,7 +335,7 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
             return _decline(state, basket, presented, refusal, context)
         case Basket() as sync:
             text = completion.describe_sync(sync, presented, context)
-            return _start_tap(replace(state, displaced_by_sync=basket.tap_id, added_instead=text), sync, read, context)
+            return _start_tap(replace(state, instead_of_order=basket.tap_id, added_instead=text), sync, read, context)
         case _:
             return _start_tap(state, basket, read, context)
 
@@ -503,7 +506,7 @@ def _on_committed(state: TapState, phase: phases.Committing, context: TapContext
         armed = next_in_queue(state.queue, intent)
     elapsed_ms = (context.now_us - phase.began_us) / 1000
     remainder = context.remainder_after(intent)
-    warning = state.added_instead if intent.tap_id == state.displaced_by_sync else ""
+    warning = state.added_instead if intent.tap_id == state.instead_of_order else ""
     green = Green(intent, context.usable_after(intent), elapsed_ms, False, remainder, warning)
     open_intents = tuple(
         replace(opened, committed=True) if opened.intent.tap_id == intent.tap_id else opened

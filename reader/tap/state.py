@@ -45,8 +45,8 @@ class TapState:
     """The payout that follows the balance sync in progress."""
     cancelled_load: Intent | None = None
     """The torn load of a ticket's credit that was cancelled since the last order or wristband."""
-    displaced_by_sync: bytes = b""
-    """The tap id of the latest order that got a balance sync instead (:mod:`reader.tap.completion`)."""
+    instead_of_order: bytes = b""
+    """The id of the latest tap that added an interrupted payment in place of an order (:mod:`.completion`)."""
     added_instead: str = ""
     """What staff are told once that sync is written."""
     share: Basket | None = None

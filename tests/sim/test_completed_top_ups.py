@@ -105,6 +105,17 @@ def test_top_up_that_is_entered_again_at_its_till_is_completed_and_a_further_one
         assert isinstance(second, Green) and not second.warning and owed_minor(event) == 110_00
 
 
+def test_staff_are_told_if_an_equal_order_finds_the_kept_top_up_on_the_wristband():
+    with after(KEPT.replace("!bc", "!ac")) as event:
+        till, guest, top_up = event.till(Step("")), event.person(Step("")), NewOrder(Operation.TOP_UP, 50_00)
+        assert chip_minor(event) == 60_00
+        till.enter(Arm(top_up.to_basket(event.counters.nonce(), 0)))
+        first = event.counters.tap(till, guest, newest(event))
+        assert "added instead: EUR 50.00." in lines.fields(first)[1]["warning"]
+        second = event.counters.order(till, guest, newest(event), top_up)
+        assert isinstance(second, Green) and not second.warning and owed_minor(event) == 110_00
+
+
 @pytest.mark.parametrize("euros", [10_000, 10_001])
 def test_completions_beyond_the_caps_are_reported(euros):
     with after("top_up=10") as event:
