@@ -28,6 +28,10 @@ REPLACED_AT_A_LOST_TILL = "partition@B lose_wristband ask_at_till@B lose@B buy"
 READ_BY_A_VOIDED_SALE = "top_up@B=30 partition buy lose buy lose_wristband ask_at_till void_sale"
 
 STORIES = {
+    "clones_gap_begins_at_the_record_that_no_write_follows": (
+        "top_up=100 copy partition@A partition@B partition@C buy=3 thief.buy@C=8 thief.buy@B=2 thief.buy@B=3 "
+        "thief.buy@C=6 buy=2 lose@B"
+    ),
     "untrusted_repeat_of_a_cancelled_top_up_is_decided_once": (
         "top_up=300 top_up=50#8!dc restart top_up=50 steal#8 revoke buy@B tills:1 bars:2"
     ),
@@ -287,3 +291,20 @@ def test_refund_that_counts_twice_must_be_named(monkeypatch):
 def test_hurried_history_can_be_pasted_into_a_story():
     history = draw_history(1, is_hurried=True)
     assert parse_history(str(history)) == history
+
+
+@pytest.mark.parametrize(
+    ("taps", "paid_minor"),
+    [
+        pytest.param("buy=5 buy=4 thief.buy@B=7 thief.buy@B=9 thief.buy@C=3", 91_00, id="on its branch"),
+        pytest.param("buy=3 thief.buy@C=8 thief.buy@B=2 thief.buy@B=3 thief.buy@C=6 buy=2", 95_00, id="on no branch"),
+    ],
+)
+def test_guest_pays_nothing_for_a_clones_purchases_at_a_lost_register(taps, paid_minor):
+    story = f"top_up=100 copy partition@A partition@B partition@C {taps} lose@B hurried"
+    assert f"Office signs [[{paid_minor}]]" in str(run_history(parse_history(story)))
+
+
+def test_replacements_clone_gets_none_of_a_cap_that_the_old_wristband_has_used():
+    story = "top_up=300 partition@B partition@C lose_wristband ask_at_till thief.buy@B=40 copy thief.buy@C=20 buy=1"
+    assert "Office signs [[27900]]" in str(run_history(parse_history(f"{story} hurried")))

@@ -246,7 +246,9 @@ def _describe_use(branch: Branch, money: Callable[[int], str]) -> Message:
         text, amount_minor = _("{amount} credited at {device}"), credited_minor
     else:
         text = _("{amount} spent at {device}")
-    return text.format(amount=money(amount_minor), device=branch.taps[0].device)
+    posted = [tap for tap in branch.taps if tap.transaction.is_posted and not branch.is_reissue] or branch.taps[:1]
+    registers = list(dict.fromkeys(tap.device for tap in posted))
+    return text.format(amount=money(amount_minor), device=format_list(registers, _REGISTERS_SHOWN))
 
 
 def _has_only_credits(branch: Branch) -> bool:

@@ -1,14 +1,14 @@
 """Turn the answer to a :class:`Question` into a decision and a charge (spec/cases.md, "Standard outcomes")."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 
 from mesh.core.kinds import Operation
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.entries.transaction import MOVED_AWAY
+from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.above_cap import above_cap_minor, unseen_minor
 from mesh.payments.views.wristbands.account import Basis, WristbandAccount, index_by_record_read, walk_branch
@@ -18,7 +18,7 @@ from mesh.payments.views.wristbands.late_purchases import ancestry
 from mesh.payments.views.wristbands.other_hands import choose_guest_branch, untapped_branch
 from mesh.payments.views.wristbands.preview import preview_balance
 from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
-from mesh.payments.views.wristbands.reimbursements import reimbursable_minor
+from mesh.payments.views.wristbands.reimbursements import reimbursable_minor, reimbursed_minor
 from mesh.payments.views.wristbands.reissues import latest_review
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced, guests_cap_minor
@@ -153,11 +153,15 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
     def bought_minor(branch: Branch) -> int:
         taps = [tap.transaction for tap in branch.taps if tap.transaction.written not in left_out]
         histories = _possible_histories(case.account, branch, finders)
-        return min(reimbursable_minor(case.account, [tap for tap in taps if tap.written in own]) for own in histories)
+        return min(
+            reimbursable_minor(case.account, [tap for tap in taps if tap.written in own])
+            + _gap_debits_minor(case.account, own.intersection(branch.records))
+            for own in histories
+        )
 
     records = frozenset(record for branch in case.branches for record in branch.records)
-    if case.guest_branch is None:
-        records |= _debits_after_gaps(source, case)
+    strays = find_unattributed_taps(source, case) if case.guest_branch is None else []
+    records |= _debits_from(case.account, strays)  # They may continue any branch, so the cheapest history lacks them.
     # A torn credit is committed after the replacement, but is no finder's. Even if nobody has read it, it may have been
     # on the guest's chip while a clone made the other taps, so it is a history like any other.
     left_out |= {credit.written for credit in case.conflict.late_credits} - case.account.disputed
@@ -169,16 +173,26 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
         kept = untapped_branch(source, case.account, case.conflict.facts[0])
     with suppress(CannotResolve):
         credit = draft_decision(source, case, CaseAction.CREDIT, kept, config, records - left_out)
+        # No cap applies to a disputed gap, so these are disputed only if it has room for them.
+        gaps = {tap.consumed for tap in strays} - left_out
+        if 0 < _gap_debits_minor(case.account, gaps) <= config.caps.copy_minor - reimbursed_minor(credit.account):
+            credit = draft_decision(source, case, CaseAction.CREDIT, kept, config, (records | gaps) - left_out)
         if credit.account.balance_minor >= case.account.balance_minor:
             return credit
     return draft_closure(case, config, is_deferred=False)  # An earlier credit is larger.
 
 
-def _debits_after_gaps(source: CaseSource, case: DoubleSpendCase) -> set[bytes]:
-    """Return the spending that may continue any branch, so that the cheapest history does without it."""
-    children = index_by_record_read(case.account.history)
-    taps = (tap for first in find_unattributed_taps(source, case) for tap in walk_branch(first, children))
+def _debits_from(account: WristbandAccount, firsts: Iterable[Transaction]) -> set[bytes]:
+    """Return the records of the spending among these taps and their descendants."""
+    children = index_by_record_read(account.history)
+    taps = (tap for first in firsts for tap in walk_branch(first, children))
     return {tap.written for tap in taps if tap.delta_minor < 0 and tap.operation != MOVED_AWAY}
+
+
+def _gap_debits_minor(account: WristbandAccount, records: Container[bytes]) -> int:
+    """Sum what the gaps that end at these records were posted as having spent."""
+    bodies = (signed.body for signed in account.adjustments if signed.body.gap is not None)
+    return sum(max(0, -body.wristband_minor) for body in bodies if body.subject in records)
 
 
 def _finders_taps_on(

@@ -29,6 +29,7 @@ from mesh.payments.views.wristbands.gaps import (
     overstated_fall,
     record_before,
     rival_debits,
+    without_continued,
     without_disowned,
 )
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
@@ -175,7 +176,9 @@ def search_history(
     for data in sorted(ends, key=lambda data: (ends[data].seq, data)):
         record = ends[data]
         witness = best[data]
-        branch = _without_other_branches(record, known, reissues) if is_by_branch else known
+        branch: Collection[KnownRecord] = _without_other_branches(record, known, reissues) if is_by_branch else known
+        if attributes_lost_taps:
+            branch = without_continued(record, branch, known)
         change_minor = -balance_fall(record, branch)
         location = _locate(record, known, branch)
         # Only on a blank wristband is it certain where two branches have diverged.

@@ -179,6 +179,18 @@ def rival_debits(shown: KnownRecord, known: Collection[KnownRecord]) -> dict[byt
     return debits
 
 
+def without_continued(
+    shown: KnownRecord, branch: Collection[KnownRecord], known: Collection[KnownRecord]
+) -> Collection[KnownRecord]:
+    """Leave out a gap's possible starts that a known write follows, if another fits. They would take a third copy."""
+    start_seq = record_before(shown, branch).seq
+    starts = {record for record in branch if record.seq == start_seq < shown.seq - 1}
+    continued = {record for record in starts if any(is_parent(other.parent, record.hash) for other in known)}
+    if any(start.balance - shown.balance <= counted_debits(shown, [start]) for start in starts - continued):
+        return [record for record in branch if record not in continued]
+    return branch
+
+
 def without_disowned(
     shown: KnownRecord, known: Collection[KnownRecord], disowned: Collection[bytes]
 ) -> Collection[KnownRecord]:

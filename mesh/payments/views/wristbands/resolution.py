@@ -176,7 +176,8 @@ def _credit(
 ) -> CaseDecision:
     """Credit the other branches' spending. Unblocking does so too, because the kept copy still shows that money."""
     others = other_branches(case.account, case.conflict, kept.first_record)
-    others += _named_beyond_branches(case, previous, named or frozenset())
+    beyond = _named_beyond_branches(case, previous, named or frozenset())
+    others += [tap for tap in case.account.counted if tap.written in beyond]
     own = _own_taps(case, kept, others, named) if rules_of(config.rules).disputes_single_taps else frozenset()
     disputed = [tap for tap in others if tap.operation != MOVED_AWAY and tap.written not in own]
     left_of_cap_minor = cap_left_minor(case.account, case.conflict.consumed, _cap_minor(config))
@@ -189,18 +190,17 @@ def _credit(
         revived_taps=_length_when_unblocked(action, kept, previous),
         amount_minor=max(0, min(_credit_bound_minor(disputed, config), left_of_cap_minor)),
         cap_minor=_cap_minor(config),
-        seen=frozenset(tap.written for tap in others),
+        seen=beyond.union(tap.written for tap in others),
         own=own,
     )
 
 
 def _named_beyond_branches(
     case: DoubleSpendCase, previous: CaseDecision | None, named: frozenset[bytes]
-) -> list[Transaction]:
-    """Return the disputed taps that a gap separates from every branch, unless they belong to another case."""
+) -> frozenset[bytes]:
+    """Return the disputed taps and gaps that are on no branch, unless they belong to another case."""
     in_other_cases = case.account.disputed.difference(previous.seen if previous else ())
-    records = named.difference(in_other_cases, *(branch.records for branch in case.branches))
-    return [tap for tap in case.account.counted if tap.written in records]
+    return named.difference(in_other_cases, *(branch.records for branch in case.branches))
 
 
 def _credit_bound_minor(disputed: Sequence[Transaction], config: VenueConfig) -> int:
