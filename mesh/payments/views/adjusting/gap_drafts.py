@@ -138,6 +138,8 @@ class GapDrafter:
         is_same = torn.till in gap.witness.writers and gap.change_minor == amount_minor and not torn.is_ticket
         if not is_same or self._writers.is_finished(torn.till.serial) or not self._is_left_open(torn):
             return 0
+        if torn.till not in self._writers.lost_devices():
+            return amount_minor
         # The till may have restarted unseen, and taken that amount again. The venue bears this doubt up to the cap.
         config = self._views.venue.document()
         cap_minor = 0 if config is None else guests_cap_minor(self._views.cards, gap.card, config.caps.copy_minor)

@@ -111,7 +111,7 @@ async def test_ready_tasks_share_a_commit_and_only_an_append_that_is_still_queue
 async def test_append_is_refused_once_the_appender_has_stopped(mesh):
     async with mesh.open("a") as a:
         host = host_of(a)
-        host.appender = appender = Appender(host, host._lineage, host.index.retired)
+        host.appender = appender = Appender(host, host._logs.open.lineage, host.index.retired)
 
         async def run_and_stop():
             with trio.CancelScope(deadline=-math.inf):

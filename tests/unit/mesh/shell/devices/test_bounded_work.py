@@ -9,7 +9,7 @@ import trio.testing
 
 from mesh.bench import disk
 from mesh.commands.node import count_conflicts
-from mesh.device.coverage import CoveredLog
+from mesh.device import coverage
 from mesh.limits import BACKGROUND_WRITE_BYTES, BRANCHES_PER_LOG_MAX, HEARTBEAT_INTERVAL_S_MAX
 from mesh.payments.running.device import open_device
 from mesh.payments.service.heartbeats import HeartbeatWriter
@@ -87,7 +87,7 @@ async def test_checkpoint_takes_a_few_logs_or_one_block_in_each_step(directory, 
     async with open_device(directory, surroundings=runtime()) as device:
         for log in logs:
             deliver(device, log, run_of(log))
-        with calls_by_step(CoveredLog, "__init__") as covered, calls_by_step(BlockIndex, "add") as published:
+        with calls_by_step(coverage, "CoveredLog") as covered, calls_by_step(BlockIndex, "add") as published:
             await trio.sleep(SAVE_S)
     assert covered.total() == len(logs) and max(covered.values()) == LOGS_PER_STEP
     assert published.total() > 1 and max(published.values()) == 1
