@@ -81,13 +81,13 @@ class RoundSchedule:
         update_ids = {int.from_bytes(update_key(UpdateType.LOST, body)) for body in blocks}
         if Kind.SOLD_OUT in kinds:
             with manager.views.changing:
-                update_ids |= {
-                    one.id for one in manager.views.list_updates.current() if one.type is UpdateType.SETTINGS
-                }
+                current = manager.views.list_updates.current()
+                update_ids |= {update.id for update in current if update.type is UpdateType.SETTINGS}
         self._awaited.append((trio.current_time() + confirmation_interval_s(manager) + _TRAVEL_S, update_ids))
 
 
 def _is_confirmed(manager: Device, update_ids: set[int], devices: Iterable[DeviceCertificate]) -> bool:
-    registers = (one for one in devices if one.roles & SELLING and is_in_service(manager.views, one))
     with manager.views.changing:
-        return not manager.views.confirmations.unconfirmed(update_ids, [key_id(one.log_key) for one in registers])
+        registers = (device for device in devices if device.roles & SELLING and is_in_service(manager.views, device))
+        key_ids = [key_id(register.log_key) for register in registers]
+        return not manager.views.confirmations.unconfirmed(update_ids, key_ids)

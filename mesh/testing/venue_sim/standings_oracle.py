@@ -178,9 +178,9 @@ def _is_voided_block(standing: Standing, account: WristbandAccount) -> bool:
     """Return True if a decision has left the wristband blocked, for a double spend that has since become invalid."""
     if standing.state is not StandingState.HELD:
         return False
-    forks = (one for one in account.conflicts if one.consumed.startswith(standing.record))
-    voided = (one for one in forks if one.basis is Basis.VOIDED)
-    return any(covering_decisions(account, one) and not unblocking_decisions(account, one) for one in voided)
+    forks = (fork for fork in account.conflicts if fork.consumed.startswith(standing.record))
+    voided = (fork for fork in forks if fork.basis is Basis.VOIDED)
+    return any(covering_decisions(account, fork) and not unblocking_decisions(account, fork) for fork in voided)
 
 
 def _is_on_unlogged_branch(chip: ChipRecord, view: WristbandsView) -> bool:
