@@ -19,6 +19,8 @@ SHORTER = f"{OFFLINE} buy=5 thief.buy@C thief.buy@C=2 buy@B=7 buy@B=2 buy@B=2 bu
 """The guest's copy has the shorter history, and the lost till sells for 11.00."""
 LONGER = f"{OFFLINE} thief.buy=5 buy@C buy@C=2 buy@B=2 buy@B=2 buy lose@B"
 """It has the longer one, and the till sells for 4.00."""
+CLONES = f"{OFFLINE} buy=5 thief.buy@C thief.buy@C=2 thief.buy@B=2 thief.buy@B=2 thief.buy lose@B"
+"""The clone makes all the later purchases, so the guest is reimbursed for them in every history."""
 NEAR_THE_CAP = f"{OFFLINE} buy=5 thief.buy@C=20 thief.buy@C=2 buy@B=20 buy@B=2 buy@B=2 buy lose@B"
 """The clone spends 22.00, and hides 17.00 of sales of 24.00. The cap is 30.00."""
 STORIES = {
@@ -61,17 +63,17 @@ def test_no_guest_or_trader_lacks_anything(story, manager):
     assert outcome.excused.keys() <= {Excuse.BENEFIT_OF_THE_DOUBT, Excuse.UNFORESEEABLE, Excuse.STALE_READER}
 
 
-def test_gap_beside_a_longer_copy_has_two_histories():
+def test_gap_beside_a_longer_copy_has_three_histories():
     evidence = []
-    for story in (SHORTER, LONGER):
+    for story in (SHORTER, LONGER, CLONES):
         with after(story) as festival:
             closing.gather(festival)
             play(festival, "confirm_outcomes")
             (card,) = festival.office.views.cards.cards()
             records = (decode_record(written) for _, written in festival.office.views.cards.taps(card))
             evidence.append(sorted((record.seq, record.balance, record.offline_spent) for record in records))
-            assert amounts(festival) == (11, 31, 19)
-    assert evidence[0] == evidence[1]
+            assert amounts(festival) == (11, 42, 30)
+    assert evidence[0] == evidence[1] == evidence[2]
 
 
 @pytest.mark.parametrize("is_deferred", [False, True], ids=["reimbursed first", "reimbursed later"])
@@ -86,7 +88,7 @@ def test_hidden_sales_and_the_reimbursement_share_one_cap(is_deferred):
         assert not has_unsigned_outcomes(festival.office)
 
 
-@pytest.mark.parametrize(("choice", "expected"), [("guest", (11, 24, 12)), ("reject", (4, 31, 12))])
+@pytest.mark.parametrize(("choice", "expected"), [("guest", (11, 38, 26)), ("reject", (4, 45, 26))])
 def test_manager_can_choose_otherwise(choice, expected):
     with after(SHORTER) as festival:
         closing.gather(festival)
@@ -102,4 +104,4 @@ def test_outcome_lapses_when_the_till_is_found():
     with after(SHORTER) as festival:
         closing.gather(festival)
         play(festival, "confirm_outcomes find")
-        assert amounts(festival) == (0, 24, 12)
+        assert amounts(festival) == (0, 34, 22)  # The signed reimbursement of the last purchase keeps its effect.

@@ -51,7 +51,8 @@ def _draft_row(holdings: Holdings, answers: Answers, posted: ManagerAdjustment, 
     row_id = adjustment_id(draft)
     chosen = answers.changes.get(row_id, "venue")
 
-    used_minor = reimbursed_minor(account) + max(0, -account.balance_minor)
+    forgiven_minor = posted.venue_cost_minor if posted.subject in account.disputed else 0
+    used_minor = reimbursed_minor(account) + forgiven_minor + max(0, -account.balance_minor)
     room_minor = max(0, guests_cap_minor(cards, posted.card, config.caps.copy_minor) - used_minor)
     accepted_minor = 0 if chosen == "reject" else hidden_minor
     due_minor = accepted_minor if chosen == "guest" else max(0, accepted_minor - room_minor)
