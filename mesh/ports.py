@@ -107,15 +107,11 @@ class Signer(StatementSigner, EntrySigner, Protocol):
 
 
 class Chunk(Struct, frozen=True):
-    """An encoded batch of `count` entries that ends just before `next_seq`.
-
-    `cut` is True if it ends inside a stored batch, so that its last signature may be unverified.
-    """
+    """An encoded batch of `count` entries that ends just before `next_seq`."""
 
     count: int
     blob: bytes
     next_seq: int
-    cut: bool
 
 
 class BatchSource(Protocol):

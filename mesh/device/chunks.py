@@ -1,7 +1,8 @@
 """Cuts logs into chunks for sending. Each fits the batch limits and ends in a valid signature.
 
-Only the last signature of a stored batch is known to be valid. A fork can leave its parent in the middle of a batch,
-where signatures may be bad. If a chunk ended on one of those, the receiver would reject it and blame this relay.
+Only the last signature of a received batch is known to be valid. A fork can leave its parent in the middle of one, and
+a batch is stored in parts where it meets a detached segment. If a chunk ended on a bad signature there, the receiver
+would reject it and blame this relay.
 """
 
 from bisect import bisect_right
@@ -24,7 +25,8 @@ def read_chunk(store: BatchSource, log_id: bytes, segments: Sequence[Segment], l
     for index, segment in enumerate(segments):
         chunk = store.read_batch(log_id, segment)
         if chunk is not None:
-            return _end_at_valid_signature(store, log_id, segments[index + 1 :], chunk, log_key) if chunk.cut else chunk
+            rest = Segment(segment.branch, chunk.next_seq, segment.last_seq)
+            return _end_at_valid_signature(store, log_id, [rest, *segments[index + 1 :]], chunk, log_key)
     return None
 
 
@@ -36,8 +38,8 @@ def split_chunk(chunk: Chunk, bytes_max: int, log_key: bytes) -> list[Chunk]:
         return [chunk]
     remaining = chunk.count - count
     return [
-        Chunk(count, encode_batch(entries[:count]), chunk.next_seq - remaining, cut=False),
-        Chunk(remaining, encode_batch(entries[count:]), chunk.next_seq, cut=False),
+        Chunk(count, encode_batch(entries[:count]), chunk.next_seq - remaining),
+        Chunk(remaining, encode_batch(entries[count:]), chunk.next_seq),
     ]
 
 
@@ -58,9 +60,11 @@ def signed_prefix(entries: list[bytes], bytes_max: int, log_key: bytes) -> list[
 def _end_at_valid_signature(
     store: BatchSource, log_id: bytes, following: Sequence[Segment], chunk: Chunk, log_key: bytes
 ) -> Chunk | None:
-    """Shorten a chunk to its last valid signature. If it has none, extend it into the following branch."""
+    """Shorten a chunk to its last valid signature. If it has none, extend it into the following entries."""
     entries = split_batch(chunk.count, chunk.blob)
     signed = _signed_length(entries, log_key)
+    if signed == chunk.count:
+        return chunk
     if signed == 0:
         more = next((found for segment in following if (found := store.read_batch(log_id, segment)) is not None), None)
         if more is not None:
@@ -69,7 +73,7 @@ def _end_at_valid_signature(
     if signed == 0:
         return None
     first_seq = chunk.next_seq - chunk.count
-    return Chunk(signed, encode_batch(entries[:signed]), first_seq + signed, cut=False)
+    return Chunk(signed, encode_batch(entries[:signed]), first_seq + signed)
 
 
 def _count_fitting(entries: Sequence[bytes], bytes_max: int) -> int:

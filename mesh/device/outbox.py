@@ -52,7 +52,7 @@ class LogTransfer:
         effect = self.effect
         if effect.blob:
             first_seq, next_seq = effect.segments[0].first_seq, effect.segments[-1].last_seq + 1
-            self.chunks.append(Chunk(next_seq - first_seq, effect.blob, next_seq, cut=False))
+            self.chunks.append(Chunk(next_seq - first_seq, effect.blob, next_seq))
             self.segments = []
 
     def extend(self, push: Serve) -> None:

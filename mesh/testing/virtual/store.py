@@ -278,7 +278,7 @@ class MemoryStore:
         """Read as many stored batches from the start of `segment` as fit in one frame; None if there are none."""
         branch = self._logs.get(log_id, {}).get(segment.branch)
         entries: list[bytes] = []
-        size, next_seq, truncated = 0, segment.first_seq, False
+        size, next_seq = 0, segment.first_seq
         for node in () if branch is None else branch.nodes_from(segment.first_seq):
             if node.first_seq > segment.last_seq:
                 break
@@ -288,8 +288,8 @@ class MemoryStore:
             if entries and (len(entries) + len(taken) > BATCH_ENTRIES_MAX or size + added > BATCH_BYTES_MAX):
                 break
             entries += taken
-            size, next_seq, truncated = size + added, last + 1, last < node.last_seq
-        return Chunk(len(entries), encode_batch(entries), next_seq, truncated) if entries else None
+            size, next_seq = size + added, last + 1
+        return Chunk(len(entries), encode_batch(entries), next_seq) if entries else None
 
     def read_entries(self, log_id: bytes, segment: Segment) -> list[bytes]:
         entries: list[bytes] = []

@@ -88,7 +88,6 @@ class MemoryStore:
 
     def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:
         entries: list[bytes] = []
-        cut = False
         for batch in self._branches.get((log_id, segment.branch), ()):
             first, last = max(batch.first_seq, segment.first_seq), min(batch.last_seq, segment.last_seq)
             if first > last:
@@ -97,10 +96,9 @@ class MemoryStore:
             if entries and len(entries) + len(taken) > BATCH_ENTRIES_MAX:
                 break
             entries += taken
-            cut = last < batch.last_seq
             if self._rng is not None and self._rng.random() < 0.2:
                 break
-        return Chunk(len(entries), encode_batch(entries), segment.first_seq + len(entries), cut) if entries else None
+        return Chunk(len(entries), encode_batch(entries), segment.first_seq + len(entries)) if entries else None
 
     def read_entries(self, log_id: bytes, segment: Segment) -> list[bytes]:
         return self.read(log_id, [segment])

@@ -35,7 +35,7 @@ def test_piece_is_split_only_after_a_valid_signature():
     for append, entry in zip((log.append, log.append_forged, log.append), aborts(3), strict=True):
         append(*entry)
     key = log.device.certificate.log_key
-    first, rest = split_chunk(Chunk(4, encode_batch(log.entries), 4, cut=False), sum(map(len, log.entries[:3])), key)
+    first, rest = split_chunk(Chunk(4, encode_batch(log.entries), 4), sum(map(len, log.entries[:3])), key)
     assert (first.next_seq, rest.next_seq) == (2, 4)
     assert split_batch(first.count, first.blob) + split_batch(rest.count, rest.blob) == log.entries
     assert split_chunk(rest, 1, key) == [rest]

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from mesh.core.chain import PackedBatch, parse_genesis, split_batch, validate_batch
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
+from mesh.device.chunks import read_chunk
 from mesh.errors import LocalError, StorageError
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
 from mesh.replication.events import Accepted, Attached, Relabel
@@ -110,6 +111,20 @@ def test_served_entries_do_not_depend_on_batching(lengths, data, tmp_path_factor
     assert read_chunks(store, LOG, Segment(0, first, seq - 1)) == LOG.entries[first:seq]
     assert [entry for batch in store.runs(LOG.log_id) for entry in batch] == LOG.entries[:seq]
     store.close()
+
+
+@pytest.mark.parametrize("forged", [{11}, {9, 10, 11}], ids=["one", "more than fit beside the next batch"])
+def test_no_chunk_ends_at_a_bad_signature_that_ends_a_stored_batch(store, forged):
+    """A received batch is stored in parts where it meets a detached segment."""
+    log, key = make_log(1), BAR.certificate.log_key
+    for seq in range(1, 24):
+        (log.append_forged if seq in forged else log.append)(KIND, bytes(20_000))
+    store_range(store, log, 0, log.head_seq, length=12)
+    served = []
+    while chunk := read_chunk(store, log.log_id, [Segment(0, len(served), log.head_seq)], key):
+        served += split_batch(chunk.count, chunk.blob)
+        assert len(served) - 1 not in forged and len(chunk.blob) <= BATCH_BYTES_MAX
+    assert served == log.entries
 
 
 def test_served_chunks_respect_batch_limits(store):
