@@ -238,6 +238,8 @@ def test_many_seeds(seed):
 @pytest.mark.parametrize(
     "seed",
     [
+        pytest.param(474028, id="unwritten_load_is_refunded"),
+        pytest.param(474155, id="withdrawn_carry_over_explains_an_overdraft"),
         pytest.param(600029, id="clone_beside_a_posted_top_up"),
         pytest.param(600203, id="reimbursed_replacement_pays_its_charge"),
     ],

@@ -240,7 +240,16 @@ def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transa
         return reason, reissues
     if debited_for:
         return LossReason.ADJUSTED, []
+    return _presumed_cause(account), []
+
+
+def _presumed_cause(account: WristbandAccount) -> LossReason:
+    """Explain an overdraft for which the account has no tap or adjustment."""
+    rules = rules_of(account.rules)
     # There is no gap, so a write without an entry is taken for an aborted credit that reached the wristband.
-    has_aborted_write = rules_of(account.rules).has_adjustments and any(link.is_stand_in for link in account.links)
-    reason = LossReason.INVALID_CREDIT if has_aborted_write else LossReason.UNEXPLAINED
-    return reason, []
+    if rules.has_adjustments and any(link.is_stand_in for link in account.links):
+        return LossReason.INVALID_CREDIT
+    # A replacement may have used a carried credit, which a late purchase with the old wristband has lowered since.
+    if rules.charges_cancelled_credits and any(txn.operation == Operation.REISSUE for txn in account.counted):
+        return LossReason.REPLACED_WRISTBAND
+    return LossReason.UNEXPLAINED

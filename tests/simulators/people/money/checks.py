@@ -331,7 +331,9 @@ def _check_paid_once(festival: Festival, tolerance: Tolerance, guest: Guest, for
     """Tills load no more than was paid for, and the bank pays no more than is due. `forgiven` was written off."""
     doubt = tolerance.for_gains(guest)
     loads, paid = guest.of(Flow.TICKET), sum(one.cents for one in guest.of(Flow.SHOP) if one.cents > 0)
-    used = sum(one.amount for one in loads) + guest.refunded_as_safe
+    # A torn load that reached neither the chip nor the books has given the guest nothing.
+    effective = (one for one in loads if one.states or one.moment is not None or one in festival.counters.credited)
+    used = sum(one.amount for one in effective) + guest.refunded_as_safe
     blind = Excuse.UNFORESEEABLE.up_to(guest.unforeseeable(loads, among=loads) + shop.refunded_blindly(festival, guest))
     message = f"{guest.name} paid {euros(paid)} for credit, and {euros(used)} was loaded or called safe to refund"
     festival.require_at_most(used - paid, doubt + blind, Assertion.PAID_ONCE, guest.name, message)
