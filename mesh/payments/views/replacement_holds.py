@@ -25,7 +25,8 @@ def replacement_holds(views: DeviceViews, card: bytes) -> ReplacementHolds:
     if not overdrawn or config is None:
         return ReplacementHolds()
     unapproved = views.overrides.unapproved()
-    room_minor, excess_minor = guests_cap_minor(cards, card, config.caps.copy_minor), 0
+    room_minor = guests_cap_minor(cards, card, config.caps.copy_minor, with_undecided=False)  # The loop deducts those.
+    excess_minor = 0
     for replaced in overdrawn:
         is_overridden = is_replaced_by_override(cards, replaced.card, unapproved)
         if unseen_minor(replaced, is_overridden=is_overridden):

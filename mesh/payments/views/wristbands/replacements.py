@@ -97,16 +97,19 @@ def held_back_minor(cards: Wristbands, card: bytes) -> int:
     return held_back[card]
 
 
-def guests_cap_minor(cards: Wristbands, card: bytes, cap_minor: int) -> int:
-    """Return what the guest's other wristbands have left of the cap on copies, so that no replacement renews it."""
+def guests_cap_minor(cards: Wristbands, card: bytes, cap_minor: int, *, with_undecided: bool = True) -> int:
+    """Return what the guest's other wristbands have left of the cap on copies, so that no replacement renews it.
+
+    An earlier wristband has the first claim on it, even before it is decided, unless `with_undecided` is False.
+    """
     earlier = set(with_predecessors(cards, card))
     chain = {*earlier, *with_successors(cards, [card], b"")}
     cap_minor -= sum(hidden_sales_cost_minor(cards.account(member)) for member in chain)
     for other in chain - {card}:
         cap_minor -= reimbursed_minor(cards.account(other))
         replaced = assess_replaced(cards, other)
-        # An earlier wristband has the first claim on the cap, even before it is decided.
-        if replaced is not None and (other in earlier or latest_review(replaced.account) is not None):
+        has_first_claim = with_undecided and other in earlier
+        if replaced is not None and (has_first_claim or latest_review(replaced.account) is not None):
             cap_minor -= replaced.shortfall_minor - max(replaced.own_shortfall_minor, replaced.charged_minor)
     return max(cap_minor, reimbursed_minor(cards.account(card)))
 
