@@ -224,12 +224,11 @@ def _measure_rivals(
     """A gap that the guest has disowned continues a disputed record, and any other gap does not."""
     if not account.conflicts or not rules_of(account.rules).attributes_lost_taps:
         return 0
-    is_disowned = _is_disowned(account, witness, end)
-    debits = rival_debits(end, known)
+    # A gap on no branch is reimbursed only on a presumption, and may still continue the guest's history.
     placed = {*(tap.written for tap in account.history), *(signed.body.consumed for signed in account.decisions)}
-    if is_disowned and end.hash not in placed:  # It is on no branch, so its reimbursement was only a presumption.
-        return max(debits.values(), default=0)
-    return max((minor for start, minor in debits.items() if (start in account.disputed) == is_disowned), default=0)
+    is_disowned = end.hash in placed and _is_disowned(account, witness, end)
+    debits = rival_debits(end, known).items()
+    return max((minor for start, minor in debits if (start in account.disputed) == is_disowned), default=0)
 
 
 def _measure_own_history(
