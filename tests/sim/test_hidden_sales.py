@@ -88,6 +88,15 @@ def test_hidden_sales_and_the_reimbursement_share_one_cap(is_deferred):
         assert not has_unsigned_outcomes(festival.office)
 
 
+@pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
+def test_reimbursing_costs_what_the_guest_gains_by_it(story):
+    with after(story) as festival:
+        closing.gather(festival)
+        plan = sign(festival, Answers())
+        assert plan.clones_minor == sum(row.guest_minor for row in plan.outcomes if row.chosen == Choice.REIMBURSE)
+        assert plan.clones_minor <= plan.cost_minor
+
+
 @pytest.mark.parametrize(("choice", "expected"), [("guest", (11, 38, 26)), ("reject", (4, 45, 26))])
 def test_manager_can_choose_otherwise(choice, expected):
     with after(SHORTER) as festival:

@@ -141,6 +141,22 @@ def test_count_and_claims_tell_them_apart(story, one_account, received, euros):
         assert paid_euros(event) == euros
 
 
+@pytest.mark.parametrize(("one_account", "euros"), [(True, 0), (False, 100)], ids=["one guest", "accomplice"])
+def test_replacement_after_a_lost_sale_has_two_histories(one_account, euros):
+    """No balance equals the credit of 80.00, which is all spent. Or Bob paid that in, and the cash is gone."""
+    replaced = "buy@B=20 lose_wristband ask_at_till@B lose@B buy=40 buy=40"
+    evidence = []
+    for story in (replaced, "Bob.top_up@B=80 lose@B Bob.buy=40 Bob.buy=40"):
+        with after(f"top_up=100 partition@B {story} write_off") as event:
+            close(event)
+            enter_totals(event, 100)
+            claim_all(event, one_account=one_account)
+            accounts = [event.office.views.cards.account(card) for card in event.counters.cards.values()]
+            evidence.append([(one.balance_minor, [tap.delta_minor for tap in one.counted]) for one in accounts])
+            assert paid_euros(event) == euros
+    assert evidence[0] == evidence[1]
+
+
 def test_venue_bears_a_replacement_up_to_the_cap():
     with after(REPLACED.format(30)) as event:
         assert event_config(event.office.views).caps.copy_minor == 30_00

@@ -5,7 +5,6 @@ import pytest
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.reading import read_journal
 from mesh.payments.views.adjusting.search import TapSearch
-from mesh.payments.views.night.holdings import entry_reader
 from tests.simulators.people.money import search
 from tests.simulators.people.money.festival import Assertion
 from tests.simulators.people.money.scenes import after
@@ -52,7 +51,7 @@ def test_lost_balance_sync_costs_the_venue_at_most_its_amount(manager, cost):
 
 def test_lost_tills_approved_payout_is_no_sale():
     with after("top_up=300 pay_out@B!x lose@B top_up write_off") as festival:
-        (found,) = TapSearch(festival.office.views, entry_reader(festival.office)).find()
+        (found,) = TapSearch.of(festival.office).find()
     assert (found.draft.sales_minor, found.draft.top_ups_minor) == (0, -300_00)
 
 

@@ -5,14 +5,16 @@ from functools import partial
 
 import pytest
 
+from gateway.settlement.journal.reading import read_journal
 from mesh.office.adjustments.manual import Party, PartyType, plan_correction
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.lost_tills import find_lost_tills
-from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.views.wristbands.adjustments import adjustment_id
 from tests.simulators.people.money import adjustments, closing, search, treasurer
 from tests.simulators.people.money.excuses import Excuse
 from tests.simulators.people.money.scenes import after, play
@@ -79,6 +81,34 @@ def test_guest_is_credited_until_the_count_lacks_the_amount(name, tills):
             play(festival, "confirm_outcomes")
             assert payable(festival) == counted
             assert not festival.violations
+
+
+@pytest.mark.parametrize("name", PAIRS)
+def test_credit_is_a_risk_until_the_count(name):
+    with after(f"{OWN_TILLS} {PAIRS[name][0]} lose@B buy@C=2") as festival:
+        closing.gather(festival)
+        play(festival, "confirm_outcomes")
+        bodies = (signed.body for signed in festival.office.views.cards.adjustments(Reason.MISSING_TAPS))
+        (credit,) = (body for body in bodies if body.top_ups_minor > 0 and body.gap != UNFINISHED_TOP_UP)
+        risks = {item.row_id: item.risk_minor for item in read_journal(festival.office).open_items}
+        assert risks[adjustment_id(credit)] == credit.top_ups_minor
+        confirm_and_count(festival)
+        assert not any(read_journal(festival.office).risks.values())
+
+
+def test_row_says_that_the_credit_may_be_no_payment():
+    with after(f"{OWN_TILLS} {GIFT} ask_at_till@B lose@B buy@C=2") as festival:
+        closing.gather(festival)
+        (row,) = plan_closing(festival.copy_office("Office", festival.venue.office).as_holdings()).outcomes
+        assert "EUR 20.00 of it may be no new payment" in row.detail
+
+
+@pytest.mark.parametrize("clock", ["", "stop_clock@B"], ids=["right clock", "stopped clock"])
+def test_cancelled_top_up_is_not_repeated_by_a_till_that_was_found(clock):
+    with after(f"top_up top_up@B=20#2!ac buy@C=2 end_event {clock} lose@B write_off find") as festival:
+        closing.gather(festival)
+        play(festival, "confirm_outcomes")
+        assert payable(festival) == 8
 
 
 def test_shortage_of_another_amount_cancels_nothing():

@@ -18,7 +18,7 @@ from mesh.payments.formatting.table import format_table
 from mesh.payments.remedies import advise
 from mesh.payments.views.adjusting.search import find_decided
 from mesh.payments.views.night.cases import HeldCases
-from mesh.payments.views.night.holdings import Holdings, entry_reader, has_ledger
+from mesh.payments.views.night.holdings import Holdings, has_ledger
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.movement_text import ACTIVITY_LABELS
@@ -152,7 +152,7 @@ def payout_fields(holdings: Holdings, card: bytes, claims: Iterable[StoredClaim]
 
 def _uncharged_minor(holdings: Holdings, cards: Collection[bytes]) -> int:
     """Return what rejected taps took from the chip. They post nothing, so no row of the history has their amount."""
-    decided = find_decided(holdings.views, entry_reader(holdings), only=cards)
+    decided = find_decided(holdings, only=cards)
     untrusted = (tap for card in cards for tap in holdings.views.cards.account(card).uncounted)
     reissues = {tap.written for tap in untrusted if tap.operation == MOVED_AWAY}  # These spend nothing.
     return sum(

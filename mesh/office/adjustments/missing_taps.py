@@ -22,7 +22,7 @@ from mesh.payments.running.device import Device
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.scope import select_night
 from mesh.payments.views.unfinished_top_ups import listed_top_ups
@@ -86,11 +86,10 @@ def plan_missing_taps(
     unfinished = {top_up.tap.card for top_up in listed_top_ups(views).values()}
     cards = [find_wristband(wristband, views.cards.known_cards() | unfinished)] if wristband else None
     is_revision = cards is not None and verdict is not None
-    read_entry = entry_reader(holdings)
 
     @cache
     def find(choices: _Choices) -> list[UnpostedTaps]:
-        search = TapSearch(views, read_entry, given_up=devices, bar=choices.bar, count_as=choices.count_as)
+        search = TapSearch.of(holdings, given_up=devices, bar=choices.bar, count_as=choices.count_as)
         return search.find(cards, with_posted=is_revision)
 
     stated = _Choices(bar, count_as)
@@ -126,7 +125,7 @@ def plan_missing_taps(
 def _other_sides(holdings: Holdings, card: bytes, taps: Iterable[UnpostedTaps]) -> list[UnpostedTaps]:
     """A reissue is decided for both wristbands at once. Otherwise its money would be on both, or on neither."""
     subjects = {found.draft.subject for found in taps if found.doubt is Doubt.UNTRUSTED}
-    search = TapSearch(holdings.views, entry_reader(holdings))
+    search = TapSearch.of(holdings)
     others = search.find(untrusted_partners(holdings.views.cards, card), with_posted=True)
     return [found for found in others if found.doubt is Doubt.UNTRUSTED and found.draft.subject in subjects]
 

@@ -16,7 +16,7 @@ from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerA
 from mesh.payments.remedies import SettleDoubts
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
-from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.number import wristband_number
@@ -50,7 +50,7 @@ def find_known_taps(holdings: Holdings, correction: ManagerAdjustment) -> dict[s
     """
     cards = holdings.views.cards
     own = set(with_predecessors(cards, correction.card))
-    search = TapSearch(holdings.views, entry_reader(holdings))
+    search = TapSearch.of(holdings)
     found = search.find(own | untrusted_partners(cards, correction.card), with_posted=True)
     together = defaultdict[object, list[UnpostedTaps]](list)
     for taps in found:

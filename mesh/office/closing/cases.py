@@ -31,7 +31,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.adjustments import adjustment_id, spent_expired_minor, superseding
-from mesh.payments.views.wristbands.answers import draft_answer, refused_clones, unreimbursed_clones
+from mesh.payments.views.wristbands.answers import draft_answer, gain_minor, refused_clones, unreimbursed_clones
 from mesh.payments.views.wristbands.cases import Branch
 from mesh.payments.views.wristbands.charges import ChargeDraft
 from mesh.payments.views.wristbands.hidden_clones import find_hidden_forks
@@ -112,6 +112,8 @@ class _CaseDrafter:
                 return
             if answer.charge is not None and row.chosen == question.standard:
                 row = self._name_excess(row, answer.charge)
+            if row.chosen == Choice.REIMBURSE:
+                row = replace(row, reimbursed_minor=max(0, gain_minor(self._source, question, answer, self._config)))
             entries = case_entries(answer.decision, answer.charge, self._night)
             yield replace(row, entries=entries, guest_minor=answer.guest_minor)
 

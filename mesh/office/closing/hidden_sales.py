@@ -16,8 +16,13 @@ from mesh.office.closing.outcome import Answers, Outcome, Scope, as_entries
 from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
 from mesh.payments.views.adjusting.search import find_decided
-from mesh.payments.views.night.holdings import Holdings, entry_reader
-from mesh.payments.views.wristbands.adjustments import adjustment_id, hidden_sales_subject, superseding
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.wristbands.adjustments import (
+    adjustment_id,
+    disputed_gaps_cost_minor,
+    hidden_sales_subject,
+    superseding,
+)
 from mesh.payments.views.wristbands.reimbursements import reimbursed_minor
 from mesh.payments.views.wristbands.replacements import guests_cap_minor
 from mesh.values import replace
@@ -39,7 +44,7 @@ def hidden_sales_outcomes(holdings: Holdings, answers: Answers, only: Scope = No
             return False
         return all(signed.body.subject != hidden_sales_subject(posted.subject) for signed in account.adjustments)
 
-    for taps, posted in list(find_decided(holdings.views, entry_reader(holdings), is_undecided, only=only)):
+    for taps, posted in list(find_decided(holdings, is_undecided, only=only)):
         if taps.hidden_minor:
             yield _draft_row(holdings, answers, posted, taps.hidden_minor)
 
@@ -51,8 +56,7 @@ def _draft_row(holdings: Holdings, answers: Answers, posted: ManagerAdjustment, 
     row_id = adjustment_id(draft)
     chosen = answers.changes.get(row_id, "venue")
 
-    forgiven_minor = posted.venue_cost_minor if posted.subject in account.disputed else 0
-    used_minor = reimbursed_minor(account) + forgiven_minor + max(0, -account.balance_minor)
+    used_minor = reimbursed_minor(account) + disputed_gaps_cost_minor(account) + max(0, -account.balance_minor)
     room_minor = max(0, guests_cap_minor(cards, posted.card, config.caps.copy_minor) - used_minor)
     accepted_minor = 0 if chosen == "reject" else hidden_minor
     due_minor = accepted_minor if chosen == "guest" else max(0, accepted_minor - room_minor)

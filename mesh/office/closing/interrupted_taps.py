@@ -41,7 +41,7 @@ from mesh.payments.views.adjusting.unposted import Doubt, Verdict
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.lists.staff import cashier_label, cashier_names
 from mesh.payments.views.night.drawers import find_difference_minor
-from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.unfinished_top_ups import (
     LogPosition,
     UnfinishedTopUp,
@@ -63,7 +63,7 @@ def interrupted_tap_outcomes(holdings: Holdings, answers: Answers, only: Scope =
     if not unfinished:
         return
     cards = (top_up.tap.card for top_up in unfinished.values())
-    found = TapSearch(views, entry_reader(holdings)).find(cards, with_posted=True)
+    found = TapSearch.of(holdings).find(cards, with_posted=True)
     drafts = [taps for taps in found if taps.doubt is Doubt.UNFINISHED]
     subjects = {taps.draft.shared_subject for taps in drafts if taps.draft.subject in unfinished}
     rows = TapRows(holdings, answers, [taps for taps in drafts if taps.draft.shared_subject in subjects])

@@ -36,7 +36,7 @@ from mesh.payments.views.adjusting.unposted import UnpostedTaps
 from mesh.payments.views.night.adjustments import night_adjustments
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.drawers import counted_late_minor
-from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.report import Problem
@@ -96,7 +96,7 @@ class OpenItem:
 def find_open_items(holdings: Holdings, warnings: Iterable[Problem]) -> list[OpenItem]:
     """Return the undecided items, and then the others by their risk. `warnings` come from `find_undecided`."""
     undecided = [OpenItem(wristband=warning.subject, text=warning.text, warning=warning) for warning in warnings]
-    taps = list(find_decided(holdings.views, entry_reader(holdings)))
+    taps = list(find_decided(holdings))
     decided = [
         *_add_to_warnings(_wristband_risks(holdings), undecided),
         *_tap_risks(holdings, taps),
@@ -224,7 +224,7 @@ class _UnpaidCredits:
         self._devices: dict[int | None, DeviceCertificate] = {
             device.serial: device for device in self._views.devices.all()
         }
-        self._in_doubt = {posted for taps, posted in decided if taps.doubt is not None}
+        self._in_doubt = {posted for taps, posted in decided if taps.doubt is not None or taps.maybe_unpaid_minor}
         self._counted_minor: dict[int, int] = {}
 
     def find(self) -> Iterator[OpenItem]:

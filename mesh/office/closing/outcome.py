@@ -49,6 +49,8 @@ class Outcome:
     entries: Sequence[tuple[Kind, bytes]]
     guest_minor: int = 0
     """What this adds to the guest's money; negative for a charge."""
+    reimbursed_minor: int = 0
+    """What the guest would lack of that without a clone's reimbursement."""
     cost_minor: int = 0
     """What the organiser bears. The plan takes this from the accounts, as Summary does."""
     risk_minor: int = 0

@@ -32,7 +32,7 @@ from mesh.office.closing.cups_after_cutoff import cup_outcomes
 from mesh.office.closing.held_balances import stale_outcomes, stand_in_outcomes, ticket_outcomes
 from mesh.office.closing.hidden_sales import hidden_sales_outcomes
 from mesh.office.closing.interrupted_taps import interrupted_tap_outcomes
-from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, guest_items
+from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, guest_items, sum_risks
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, Scope
 from mesh.office.closing.owed_rests import owed_rest_outcomes
 from mesh.office.closing.reservations import reservation_outcomes
@@ -52,18 +52,15 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import advise, option
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.undecided import find_undecided
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.adjustments import spent_expired_minor
-from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.claims import decode_manager_claim
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, explain_losses, suspense_transactions
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.questions import Choice
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.progress import show_step
 from mesh.values import replace
@@ -159,7 +156,6 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
     if obstacle := _obstacle(holdings):
         raise CannotAdjust(obstacle)
     awaited = list(closing_obstacles(holdings))
-    reimbursed = unreimbursed_clones(HeldCases(holdings)) if answers.clones is Choice.REIMBURSE else {}
     planner = _Planner(holdings, answers)
     planner.draft(is_complete=not awaited)
     currency = event_config(views).currency
@@ -168,10 +164,7 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
     outcomes, other_items = planner.finish(items)
     suspects = {serial for outcome in outcomes for serial in outcome.suspects}
     early = advise("Cases, interrupted taps and ticket credit are resolved later: ", join(". Also, ", awaited), ".")
-    # Posting missing taps can open further cases.
-    reimbursed = {row.card: max(0, row.guest_minor) for row in outcomes if row.chosen == Choice.REIMBURSE} | reimbursed
-    clones: dict[str | None, int] = {wristband_number(card): minor for card, minor in reimbursed.items()}
-    clones |= {item.wristband: item.risk_minor for item in items if item.risk is Risk.CLONES}
+    clones_minor = sum(row.reimbursed_minor for row in outcomes) + sum_risks(items)[Risk.CLONES]
     notes: list[str] = [early] if awaited else []
     if covered_minor := planner.covered_minor():
         covered = currency.format(covered_minor)
@@ -180,7 +173,7 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
         currency=currency,
         outcomes=outcomes,
         other_items=other_items,
-        clones_minor=0 if awaited else sum(clones.values()),
+        clones_minor=0 if awaited else clones_minor,
         revoked=[device for device in views.devices.all() if device.serial in suspects],
         covered_minor=covered_minor,
         notes=notes,
@@ -288,15 +281,19 @@ class _Planner:
             self._assume(row.entries)
             earlier = self._rows.get(row.id)
             if earlier is not None and earlier.entries:
-                guest_minor = earlier.guest_minor + row.guest_minor
-                row = replace(earlier, entries=[*earlier.entries, *row.entries], guest_minor=guest_minor)
+                row = replace(
+                    earlier,
+                    entries=[*earlier.entries, *row.entries],
+                    guest_minor=earlier.guest_minor + row.guest_minor,
+                    reimbursed_minor=earlier.reimbursed_minor + row.reimbursed_minor,
+                )
             self._rows[row.id] = row
 
     def _apply_answer(self, row: Outcome) -> Outcome:
         row = replace(row, options={**row.options, OPEN: _("Leave open")})
         answer = self._answers.changes.get(row.id)
         if answer == OPEN:
-            return replace(row, chosen=OPEN, entries=(), guest_minor=0)
+            return replace(row, chosen=OPEN, entries=(), guest_minor=0, reimbursed_minor=0)
         if answer is not None and answer not in row.options and row.id not in self._rows:
             raise CannotAdjust(f"row {row.id} has no outcome {answer!r}. Choose one of: {', '.join(row.options)}")
         return row

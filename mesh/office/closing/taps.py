@@ -26,7 +26,7 @@ from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerA
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
 from mesh.payments.views.night.clock_reports import ClockReports
-from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import lost_serials
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.payable import Hold
@@ -53,7 +53,7 @@ class _Option(NamedTuple):
 
 def missing_tap_outcomes(holdings: Holdings, answers: Answers, only: Scope = None) -> Iterator[Outcome]:
     views = holdings.views
-    found = TapSearch(views, entry_reader(holdings)).find(only)
+    found = TapSearch.of(holdings).find(only)
     rows = TapRows(holdings, answers, [taps for taps in found if taps.doubt is not Doubt.UNFINISHED])
     if not rows.parts:
         return
@@ -152,7 +152,7 @@ class TapRows:
     def _redraft(self, parts: Sequence[UnpostedTaps], option: _Option) -> list[UnpostedTaps]:
         draft = parts[0].draft
         if option.count_as is not None:
-            search = TapSearch(self._holdings.views, entry_reader(self._holdings), count_as=option.count_as)
+            search = TapSearch.of(self._holdings, count_as=option.count_as)
             parts = [taps for taps in search.find([draft.card]) if taps.draft.decision_key == draft.decision_key]
         return [
             placed
@@ -175,6 +175,9 @@ class TapRows:
             amount = self._money(adjustment.top_ups_minor)
             if adjustment.may_be_replacement:
                 yield _("If that replaced a lost wristband, {amount} may be paid twice.").format(amount=amount)
+        if adjustments and (unpaid_minor := sum(taps.maybe_unpaid_minor for taps in parts)):
+            doubt = _("{amount} of it may be no new payment. If the count lacks that, it is taken back.")
+            yield doubt.format(amount=self._money(unpaid_minor))
         if first.draft.decision_key in self._changed_hands:
             yield _("The night is a guess, and decides which trader is paid.")
         if earlier := lapsed_gap_decision(self._holdings.views.cards.account(first.draft.card), first.draft):

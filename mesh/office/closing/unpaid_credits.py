@@ -12,7 +12,7 @@ from mesh.office.lost_till_money import Shortages, is_short_by
 from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.views.adjusting.search import find_decided
-from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
 from mesh.values import replace
 
@@ -28,7 +28,7 @@ def unpaid_credit_outcomes(holdings: Holdings, answers: Answers, only: Scope = N
         is_first_decision = posted.number == 1
         return is_first_decision and posted.top_ups_minor > 0 and (shortages.beside(posted) or 0) > 0
 
-    decided = find_decided(holdings.views, entry_reader(holdings), is_short)
+    decided = find_decided(holdings, is_short)
     doubted = {posted: taps.maybe_unpaid_minor for taps, posted in decided if taps.maybe_unpaid_minor}
     for posted, unpaid_minor in doubted.items():
         account = cards.account(posted.card)

@@ -45,10 +45,10 @@ def find_possible_doubles(holdings: Holdings, claims: Mapping[bytes, StoredClaim
     |---|---|
     | most of it, and both are claimed for one account | the old one, or the new one if the old one was paid |
     | any of it, and the ledger had approved to replace the old one | the same |
-    | more than the cap on copies | both, and the new one even if no old one has that amount |
+    | more than the cap on copies | both, whatever the old one has if it is claimed for the same account |
     | anything else | neither: the venue bears it |
 
-    Until the count is entered, all of it may be lacking.
+    Until the count is entered, all of it may be lacking. The new one is held back even if no old one fits.
     """
     views = holdings.views
     config = views.venue.document()
@@ -65,9 +65,11 @@ def find_possible_doubles(holdings: Holdings, claims: Mapping[bytes, StoredClaim
         shortage_minor = shortages.beside(credit)
         unpaid_minor = credit.top_ups_minor if shortage_minor is None else min(shortage_minor, credit.top_ups_minor)
         new = holders_of(views.cards, credit.card)[-1]
-        equal = [card for card in claims if final_minor[card] == credit.top_ups_minor and card not in {new, *newer}]
+        older = [card for card in claims if card not in {new, *newer}]
+        equal = [card for card in older if final_minor[card] == credit.top_ups_minor]
         account = destination(claims[new].claim) if new in claims else None
-        twin = next((card for card in equal if account and destination(claims[card].claim) == account), None)
+        same_account = [card for card in older if account and destination(claims[card].claim) == account]
+        twin = next((card for card in equal if card in same_account), None)
         if 2 * unpaid_minor <= credit.top_ups_minor:
             twin = None
         if may_lack(unpaid_minor, credit.top_ups_minor):
@@ -75,4 +77,4 @@ def find_possible_doubles(holdings: Holdings, claims: Mapping[bytes, StoredClaim
         if twin is not None:
             yield twin if accounts[twin].balance_minor else new
         elif unpaid_minor > config.caps.copy_minor:
-            yield from (*equal, new)
+            yield from (*equal, *same_account, new)  # The lost till may have served the old one first.

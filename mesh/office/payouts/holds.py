@@ -183,7 +183,7 @@ class HoldFinder:
         for top_up in unfinished_top_ups(views, only=wanted):
             self._unfinished_minor[top_up.tap.card] += top_up.tap.amount_minor
         self._rejected_minor = Counter[bytes]()
-        for taps, posted in find_decided(views, read_entry, only=wanted):
+        for taps, posted in find_decided(holdings, only=wanted):
             if taps.suspects:
                 self._rejected_minor[posted.card] += taps.draft.wristband_minor - posted.wristband_minor
         stale = stale_adjustments(views, holdings.batches, views.tickets, wanted)

@@ -105,7 +105,7 @@ def _estimates(holdings: Holdings, cards: Iterable[bytes] | None = None) -> list
     """Draft the gaps whose amounts a manager must confirm before anything is paid."""
     if not rules_of(holdings.views.money_rules()).has_adjustments:
         return []
-    gaps = TapSearch(holdings.views, entry_reader(holdings)).find(cards)
+    gaps = TapSearch.of(holdings).find(cards)
     return [gap.draft for gap in gaps if gap.is_estimate and gap.doubt not in {None, Doubt.IN_SERVICE}]
 
 
@@ -124,7 +124,7 @@ def assume_posted(holdings: Holdings, cards: Iterable[bytes]) -> list[tuple[Kind
     views = holdings.views
     if not rules_of(views.money_rules()).has_adjustments:
         return []
-    gaps = assign_nights(holdings, TapSearch(views, entry_reader(holdings)).find(cards))
+    gaps = assign_nights(holdings, TapSearch.of(holdings).find(cards))
     entries = [(Kind.MANAGER_ADJUSTMENT, gap.draft.encode()) for gap in gaps if gap.doubt is None]
     log_id = _own_control_log(holdings)
     if log_id is None:

@@ -21,7 +21,7 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.adjusting.search import find_decided
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.adjustments import night_adjustments
-from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
@@ -174,7 +174,7 @@ def _rejected_credits(holdings: Holdings) -> Iterator[ManagerAdjustment]:
     def may_reject_credit(posted: ManagerAdjustment) -> bool:
         return posted.serial in tills and not posted.top_ups_minor
 
-    for taps, posted in find_decided(views, entry_reader(holdings), may_reject_credit):
+    for taps, posted in find_decided(holdings, may_reject_credit):
         draft = taps.draft
         if not taps.rejected_minor(posted):
             continue

@@ -76,6 +76,8 @@ class Rules:
     pays_repeated_sales: bool = _since(8)
     keeps_taps_beside_reissues: bool = _since(8)
     charges_cancelled_credits: bool = _since(8)
+    charges_withdrawn_carry_over: bool = _since(8)
+    restores_aborted_taps: bool = _since(8)
     keeps_torn_top_ups: bool = _since(8)
     has_sold_out_entries: bool = _since(8)
     chains_revocations: bool = _since(8)

@@ -7,7 +7,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import Final
+from typing import Final, Self
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Operation, Role
@@ -22,6 +22,9 @@ from mesh.payments.views.adjusting.voided_deposits import split_refund, split_vo
 from mesh.payments.views.adjusting.writers import GapWriters
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.missing_taps import ReadEntry, wristband_source
+from mesh.payments.views.night.clock_reports import ClockReports
+from mesh.payments.views.night.holdings import Holdings, entry_reader
+from mesh.payments.views.night.lost_devices import lost_serials
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, adjustment_for, unfinished_top_ups
 from mesh.payments.views.workplaces import with_bar
@@ -49,6 +52,7 @@ class TapSearch:
         given_up: Devices to treat as written off, besides those that are.
         bar: The device to which the manager attributes the gaps whose writer is in doubt.
         count_as: The manager's choice for amounts whose operation is in doubt.
+        clocks: They show that a written-off device was found, even if its clock stood still.
     """
 
     def __init__(
@@ -58,6 +62,8 @@ class TapSearch:
         given_up: Collection[DeviceCertificate] = (),
         bar: DeviceCertificate | None = None,
         count_as: CountAs | None = None,
+        *,
+        clocks: ClockReports | None = None,
     ) -> None:
         self._views = views
         self._read_entry = read_entry
@@ -68,8 +74,18 @@ class TapSearch:
         self._credits_syncs = rules_of(views.money_rules()).attributes_lost_taps
         nights = find_nights(views)
         self._nights = TapNights(views, nights)
-        writers = GapWriters(views, nights, given_up, bar)
+        writers = GapWriters(views, nights, lost_serials(views, nights, clocks), given_up, bar)
         self._drafter = GapDrafter(views, writers, self._nights, deposits_minor=self._deposits_minor, count_as=count_as)
+
+    @classmethod
+    def of(
+        cls,
+        holdings: Holdings,
+        given_up: Collection[DeviceCertificate] = (),
+        bar: DeviceCertificate | None = None,
+        count_as: CountAs | None = None,
+    ) -> Self:
+        return cls(holdings.views, entry_reader(holdings), given_up, bar, count_as, clocks=ClockReports(holdings))
 
     def find(self, cards: Iterable[bytes] | None = None, *, with_posted: bool = False) -> list[UnpostedTaps]:
         """Search some wristbands, or all. `with_posted` includes earlier adjustments, so that they can be revised."""
@@ -229,18 +245,18 @@ class TapSearch:
 
 
 def find_decided(
-    views: DeviceViews,
-    read_entry: ReadEntry,
+    holdings: Holdings,
     is_wanted: Callable[[ManagerAdjustment], bool] = lambda posted: True,
     *,
     only: Iterable[bytes] | None = None,
 ) -> Iterator[tuple[UnpostedTaps, ManagerAdjustment]]:
     """Draft the taps of adjustments again, because those store neither their doubt nor what they reject."""
+    views = holdings.views
     bodies = (signed.body for signed in views.cards.adjustments(Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP, only=only))
     decided = {(body.card, body.subject): body for body in bodies}
     cards = {body.card for body in decided.values() if is_wanted(body)}
     credits_minor = {card: _credits_by_till(views, card) for card in cards}
-    for taps in TapSearch(views, read_entry).find(cards, with_posted=True):
+    for taps in TapSearch.of(holdings).find(cards, with_posted=True):
         draft = taps.draft
         posted = decided.get((draft.card, draft.subject))
         if posted is None:

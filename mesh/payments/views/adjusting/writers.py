@@ -15,19 +15,19 @@ from mesh.payments.views.adjusting.unposted import Doubt
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.membership.returns import may_have_mac_key
 from mesh.payments.views.night.division import Night
-from mesh.payments.views.night.lost_devices import lost_serials
 from mesh.payments.views.settlement.approvals import is_used
 from mesh.payments.views.wristbands.gap_search import HistoryGap, is_trusted_but_aborted
 from mesh.payments.views.wristbands.witnesses import WriterProof
 
 
 class GapWriters:
-    """Attributes gaps to devices. See :class:`.TapSearch` for `given_up` and `bar`."""
+    """Attributes gaps to devices. `lost` has serials. See :class:`.TapSearch` for `given_up` and `bar`."""
 
     def __init__(
         self,
         views: DeviceViews,
         nights: Sequence[Night],
+        lost: set[int],
         given_up: Collection[DeviceCertificate],
         bar: DeviceCertificate | None,
     ) -> None:
@@ -36,7 +36,7 @@ class GapWriters:
         devices = {device.serial: device for device in views.devices.all()}
 
         self._named = {device.serial for device in given_up}
-        self._lost = lost = self._named | lost_serials(views, nights)
+        self._lost = lost = self._named | lost
         sign_offs = (signed.body for signed in views.closes.sign_offs())
         self._given_up = lost | {body.serial for body in sign_offs if body.type is not SignOffType.CLOSED}
 

@@ -87,6 +87,12 @@ def hidden_sales_cost_minor(account: WristbandAccount) -> int:
     return sum(body.venue_cost_minor for body in bodies if body.subject in subjects)
 
 
+def disputed_gaps_cost_minor(account: WristbandAccount) -> int:
+    """Return what the venue bears for posted gaps that were not the guest's. That counts towards the cap too."""
+    bodies = (signed.body for signed in account.adjustments if signed.body.gap is not None)
+    return sum(body.venue_cost_minor for body in bodies if body.subject in account.disputed)
+
+
 def _without_lapsed_deposits(effective: Collection[SignedAdjustment]) -> list[SignedAdjustment]:
     """The second part of an unfinished void or refund counts only with the first, which names the tap."""
     unfinished = [signed.body for signed in effective if signed.body.gap == UNFINISHED_TOP_UP]

@@ -91,7 +91,7 @@ def _reimbursable_clones(source: CaseSource, only: Iterable[bytes] | None, *, wi
     candidates = source.disputed_wristbands() if only is None else only
     cloned = (card for card in candidates if _has_copies(source.account(card)))
     gains_minor = {card: _reimbursable_minor(source, card, config, with_refused=with_refused) for card in cloned}
-    return {card: gain_minor for card, gain_minor in gains_minor.items() if gain_minor > 0}
+    return {card: minor for card, minor in gains_minor.items() if minor > 0}
 
 
 def _has_copies(account: WristbandAccount) -> bool:
@@ -113,8 +113,13 @@ def _reimbursable_minor(source: CaseSource, card: bytes, config: VenueConfig, *,
                 credit = _decide_clone(source, case, Choice.REIMBURSE, config)
     if credit is None:
         return 0
-    reimbursed = _add_charge(source, clones[0], Choice.REIMBURSE, credit, config)
-    return reimbursed.guest_minor - _add_charge(source, clones[0], Choice.DEFER, None, config).guest_minor
+    return gain_minor(source, clones[0], _add_charge(source, clones[0], Choice.REIMBURSE, credit, config), config)
+
+
+def gain_minor(source: CaseSource, question: Question, reimbursement: AnswerDraft, config: VenueConfig) -> int:
+    """Return what a reimbursement gives the guest, apart from the charge that is due either way."""
+    config = _with_cap_for(source, question, Choice.DEFER, config)
+    return reimbursement.guest_minor - _add_charge(source, question, Choice.DEFER, None, config).guest_minor
 
 
 def _decide_block(

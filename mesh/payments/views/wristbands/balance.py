@@ -32,8 +32,9 @@ from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import credited_top_ups, settled_records
-from mesh.payments.views.wristbands.gap_search import HistoryGap, search_history
+from mesh.payments.views.wristbands.gap_search import HistoryGap, is_trusted_but_aborted, search_history
 from mesh.payments.views.wristbands.payouts import in_doubt_minor, paid_out_minor
+from mesh.payments.views.wristbands.reimbursements import gross_debit
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import replacements
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, Wristbands
@@ -94,7 +95,7 @@ def compute_balance(
     withheld_minor = max(0, debits.unproven_minor)
     proven_minor = account.balance_minor - debits.provisional_minor - withheld_minor
     if debits.unproven_gaps:
-        ceiling_minor = _on_chip_minor(cards, card, gaps) + _not_on_chip_minor(account, gaps)
+        ceiling_minor = _on_chip_minor(cards, card, account, gaps) + _not_on_chip_minor(account, gaps)
         proven_minor = min(proven_minor, ceiling_minor)
     doubtful_payouts_minor = in_doubt_minor(account.payouts)
     invalid_replacements_minor = _spent_from_invalid_reissues(cards, card, but_for=into)
@@ -180,12 +181,15 @@ def _is_lone_abort(gap: HistoryGap) -> bool:
     return gap.is_aborted and gap.amounts.writes == 1
 
 
-def _on_chip_minor(cards: Wristbands, card: bytes, gaps: Sequence[HistoryGap]) -> int:
+def _on_chip_minor(cards: Wristbands, card: bytes, account: WristbandAccount, gaps: Sequence[HistoryGap]) -> int:
     """Return the newest record's balance, plus the debits that it shows although their writers aborted them."""
     newest = newest_record({gap.data for gap in gaps} | cards.trusted_records(card))
     balance_minor = decode_record(newest).balance
-    if rules_of(cards.rules()).restores_aborted_debits:
+    rules = rules_of(cards.rules())
+    if rules.restores_aborted_debits:
         balance_minor += sum(max(0, -gap.change_minor) for gap in gaps if gap.is_cancelled)
+    if rules.restores_aborted_taps:
+        balance_minor += gross_debit(tap for tap in account.uncounted if is_trusted_but_aborted(cards, tap))
     return balance_minor
 
 

@@ -138,7 +138,7 @@ def overstated_fall(shown: KnownRecord, known: Collection[KnownRecord]) -> int:
         return 0
     fitting = [record for record in starts if record.balance - shown.balance <= shown.spent]
     # It would take a further copy for the gap to begin at a record that has another child.
-    childless = [record for record in fitting if not any(is_parent(other.parent, record.hash) for other in known)]
+    childless = [record for record in fitting if not _has_child(record, known)]
     return before.balance - max((record.balance for record in childless or fitting), default=before.balance)
 
 
@@ -163,8 +163,7 @@ def rival_debits(shown: KnownRecord, known: Collection[KnownRecord]) -> dict[byt
         return any(is_parent(record.parent, other.hash) for other in by_seq[record.seq - 1])
 
     def is_last_of_copy(record: KnownRecord) -> bool:
-        is_continued = any(is_parent(other.parent, record.hash) for other in by_seq[record.seq + 1])
-        return len(by_seq[record.seq]) > 1 and not is_continued
+        return len(by_seq[record.seq]) > 1 and not _has_child(record, by_seq[record.seq + 1])
 
     if has_parent(shown):
         return {}
@@ -185,7 +184,7 @@ def without_continued(
     """Leave out a gap's possible starts that a known write follows, if another fits. They would take a third copy."""
     start_seq = record_before(shown, branch).seq
     starts = {record for record in branch if record.seq == start_seq < shown.seq - 1}
-    continued = {record for record in starts if any(is_parent(other.parent, record.hash) for other in known)}
+    continued = {record for record in starts if _has_child(record, known)}
     if any(start.balance - shown.balance <= counted_debits(shown, [start]) for start in starts - continued):
         return [record for record in branch if record not in continued]
     return branch
@@ -198,9 +197,8 @@ def without_disowned(
     own = [record for record in known if record.hash not in disowned]
     start = record_before(shown, own)
     is_parent_known = any(is_parent(shown.parent, record.hash) for record in known)
-    is_continued = any(is_parent(record.parent, start.hash) for record in known)
     lacks_renewal = start.allowance_seq < shown.allowance_seq < start.seq
-    if is_parent_known or is_continued or lacks_renewal or start.seq >= shown.seq - 1:
+    if is_parent_known or _has_child(start, known) or lacks_renewal or start.seq >= shown.seq - 1:
         return known
     # Unless a later write renewed the limits, the balance cannot have fallen by more than the counted debits.
     fits = shown.allowance_seq > start.seq or start.balance - shown.balance <= counted_debits(shown, own)
@@ -211,6 +209,10 @@ def record_before(shown: KnownRecord, known: Iterable[KnownRecord]) -> KnownReco
     """Return a record's parent or, if that is unknown, the richest of the nearest earlier records."""
     earlier = [BLANK_WRISTBAND, *(record for record in known if record.seq < shown.seq)]
     return max(earlier, key=lambda record: (is_parent(shown.parent, record.hash), record.seq, record.balance))
+
+
+def _has_child(record: KnownRecord, known: Iterable[KnownRecord]) -> bool:
+    return any(is_parent(other.parent, record.hash) for other in known)
 
 
 def _is_linear(known: Collection[KnownRecord]) -> bool:

@@ -250,6 +250,6 @@ def _presumed_cause(account: WristbandAccount) -> LossReason:
     if rules.has_adjustments and any(link.is_stand_in for link in account.links):
         return LossReason.INVALID_CREDIT
     # A replacement may have used a carried credit, which a late purchase with the old wristband has lowered since.
-    if rules.charges_cancelled_credits and any(txn.operation == Operation.REISSUE for txn in account.counted):
+    if rules.charges_withdrawn_carry_over and any(txn.operation == Operation.REISSUE for txn in account.counted):
         return LossReason.REPLACED_WRISTBAND
     return LossReason.UNEXPLAINED

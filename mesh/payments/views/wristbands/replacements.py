@@ -12,13 +12,14 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount
-from mesh.payments.views.wristbands.adjustments import hidden_sales_cost_minor
+from mesh.payments.views.wristbands.adjustments import disputed_gaps_cost_minor, hidden_sales_cost_minor
 from mesh.payments.views.wristbands.cancelled_credits import cancelled_on_chip_minor
 from mesh.payments.views.wristbands.late_purchases import deducted_by_ledger, find_late_purchases
 from mesh.payments.views.wristbands.reimbursements import reimbursed_minor
 from mesh.payments.views.wristbands.reissues import disposed_minor, latest_review, outgoing_reissues, transferred_minor
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.witnesses import Wristbands
+from mesh.values import replace
 
 
 class PreviousWristband(NamedTuple):
@@ -47,7 +48,7 @@ def assess_replaced(cards: Wristbands, card: bytes, account: WristbandAccount | 
     replaced_ms, first_reissue = _first_reissue(cards, card, account)
     purchases = find_late_purchases(cards, card, account, first_reissue, replaced_ms)
     moved_to_rejected_minor = sum(reissue.amount_minor for reissue in refused)
-    return ReplacedAccount(
+    replaced = ReplacedAccount(
         card=card,
         account=account,
         replaced_ms=replaced_ms,
@@ -56,8 +57,11 @@ def assess_replaced(cards: Wristbands, card: bytes, account: WristbandAccount | 
         rejected=rejected,
         duplicated_minor=max(0, moved_to_rejected_minor - sum(rejected.values())),
         deducted=deducted_by_ledger(cards, card, account, first_reissue),
-        lapsed_minor=cancelled_on_chip_minor(cards, card, account) + _withdrawn_carry_minor(cards, card),
     )
+    if not replaced.shortfall_minor:  # Lapsed credits only explain an overdraft, and registers assess at every tap.
+        return replaced
+    lapsed_minor = cancelled_on_chip_minor(cards, card, account) + _withdrawn_carry_minor(cards, card)
+    return replace(replaced, lapsed_minor=lapsed_minor)
 
 
 def _first_reissue(cards: Wristbands, card: bytes, account: WristbandAccount) -> tuple[int, Transaction]:
@@ -73,7 +77,7 @@ def _withdrawn_carry_minor(cards: Wristbands, card: bytes) -> int:
     Suppose that a late top-up of 50.00 follows the guest from A to B, and that a till moves all of it to C. If a
     purchase of 45.00 with A then arrives, only 5.00 is carried over. B is overdrawn, although it has bought nothing.
     """
-    if not rules_of(cards.rules()).charges_cancelled_credits:
+    if not rules_of(cards.rules()).charges_withdrawn_carry_over:
         return 0
     debits_minor = 0
     for old in set(with_predecessors(cards, card)) - {card}:
@@ -106,7 +110,7 @@ def guests_cap_minor(cards: Wristbands, card: bytes, cap_minor: int, *, with_und
     chain = {*earlier, *with_successors(cards, [card], b"")}
     cap_minor -= sum(hidden_sales_cost_minor(cards.account(member)) for member in chain)
     for other in chain - {card}:
-        cap_minor -= reimbursed_minor(cards.account(other))
+        cap_minor -= reimbursed_minor(cards.account(other)) + disputed_gaps_cost_minor(cards.account(other))
         replaced = assess_replaced(cards, other)
         has_first_claim = with_undecided and other in earlier
         if replaced is not None and (has_first_claim or latest_review(replaced.account) is not None):

@@ -188,8 +188,10 @@ def deduct_use_of_replaced(festival: Festival, guest: Guest, old: Wristband) -> 
     spent = -total(deal for deal in later if festival.truth.is_trusted(deal, festival.venue.office.name))
     left = festival.payable(old)
     twice = min(spent + paid_out_minor(left.payouts), move.amount - left.amount_minor)
-    cents = min(twice - festival.venue.layout.copy_cap, festival.payable(old.newest).amount_minor)
+    due = twice - festival.venue.layout.copy_cap - festival.deducted[old]  # A further claim is held back again.
+    cents = min(due, festival.payable(old.newest).amount_minor)
     if cents > 0:
+        festival.deducted[old] += cents
         repay_till(festival, guest, move, cents, [old.newest])
 
 

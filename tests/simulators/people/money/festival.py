@@ -1,6 +1,7 @@
 """The state of one history: its devices, its people, the ground truth, and the register of actions."""
 
 import random
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import date
@@ -110,6 +111,8 @@ class Festival:
         self.orders, self.claims = ShopOrders(), list[StoredClaim]()
         self.replacement_pins: dict[Wristband, str] = {}
         """What the help desk has told the owners of blocked wristbands."""
+        self.deducted = Counter[Wristband]()
+        """What the manager has taken from a lost till's replacement, by the wristband that it replaced."""
         self.desks: dict[int, Desk] = {}
         self.releases: dict[str, Release] = {}
         self.stated: dict[bytes, dict[bytes, int]] = {}

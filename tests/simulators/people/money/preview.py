@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from gateway.settlement.journal.accounts import Account, parent_of
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.reading import read_journal
+from mesh.office.closing.open_items import Risk
 from mesh.office.closing.outcome import OPEN, Outcome
 from mesh.office.closing.plan import ClosingPlan
 from mesh.office.payouts.planning import closing_obstacles
@@ -66,6 +67,9 @@ def _check_cost(festival: Festival, plan: ClosingPlan, journal: EventJournal, ea
         f"and Summary has lost {euros(lost)}"
     )
     festival.require(plan.cost_minor + standing == lost, Assertion.PREVIEW_TRUE, message)
+    reimbursed = plan.clones_minor - journal.risks[Risk.CLONES]
+    message = f"reimbursing costs {euros(reimbursed)}, and the whole closing only {euros(plan.cost_minor)}"
+    festival.require(reimbursed <= max(0, plan.cost_minor), Assertion.PREVIEW_TRUE, message)
 
 
 def _wristbands(festival: Festival, rows: Iterable[Outcome]) -> set[bytes]:

@@ -428,12 +428,21 @@ class HurriedTolerance(Tolerance):
     def _taken_for_top_ups(self, guest: Guest, cap: int | None) -> Margin:
         """A lost replacement, balance sync or ticket load looks like a top-up. `cap` bounds each replacement."""
         amounts = [
-            min(deal.amount, cap) if cap is not None and _is_replacement(deal, guest) else deal.amount
+            min(deal.amount, cap + self._spent_untraceably(deal, guest))
+            if cap is not None and _is_replacement(deal, guest)
+            else deal.amount
             for deal in self.without_receipt(guest.deals)
             if deal.flow in {Flow.MOVE, Flow.TICKET}
         ]
         amounts += (deal.amount for deal in self._torn_before_lost_taps(guest.deals))
         return Excuse.UNKNOWN_OPERATION.within(_any_of(amounts))
+
+    def _spent_untraceably(self, move: Deal, guest: Guest) -> int:
+        """Return what a lost replacement has spent, if lost taps keep its amount from pointing to the old wristband."""
+        if not any(tap.states and tap.wristband.replaced_by is move.wristband for tap in self._lost):
+            return 0
+        later = (deal for deal in guest.of(Flow.GOODS, Flow.MONEY) if deal.wristband and deal.begun > move.begun)
+        return -total(deal for deal in later if deal.cents < 0 and deal.wristband.newest is move.wristband.newest)
 
     def _torn_before_lost_taps(self, deals: Iterable[Deal]) -> list[Deal]:
         """Return the unfinished top-ups whose write a lost till may as well have made, for another payment."""
