@@ -83,6 +83,12 @@ def test_till_that_closed_before_it_went_missing_is_lost_until_it_starts_again(s
     assert [device.name for device, _ in close(f"{story} hurried").lost_devices] == lost
 
 
+@pytest.mark.parametrize(("end", "lost"), [("", []), ("lose@B write_off", ["Till B"])], ids=["offline", "lost again"])
+def test_found_till_is_not_lost_while_it_sells_in_a_later_night(end, lost):
+    with after(f"top_up buy@B=2 lose@B write_off find next_night partition@B buy@B=2 buy=2 {end}") as festival:
+        assert [device.name for device, _ in lost_devices(festival.office)] == lost
+
+
 @pytest.mark.parametrize("clock", ["", "stop_clock@B"], ids=["right clock", "stopped clock"])
 @pytest.mark.parametrize(("end", "lost"), [("", ["Till B"]), ("find", [])], ids=["missing", "found"])
 def test_statements_and_summary_call_the_same_tills_lost(clock, end, lost):

@@ -1,6 +1,6 @@
 """The readers and tills whose last entries may never arrive."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -38,22 +38,29 @@ def lost_serials(views: DeviceViews, nights: Sequence[Night], clocks: ClockRepor
     One that only rested for a night is not among them, nor one that was found and has closed since its write-off.
     `clocks` need the logs. Without them, a device that came back with a stopped clock may still count as lost.
     """
-    given_up = _given_up(views, nights).union(_not_closed_since_write_off(views))
-    return {serial for serial in given_up if not _is_back_and_closed(views, nights, clocks, serial)}
+    retired = {one.body.serial for one in views.closes.sign_offs() if one.body.type is SignOffType.RETIRED}
+    closed_ms = _own_closes_ms(nights, retired)
+    given_up = _given_up(views, nights, closed_ms).union(retired - closed_ms.keys(), _not_closed_since_write_off(views))
+    return {serial for serial in given_up if serial not in closed_ms or not _has_started_since(views, clocks, serial)}
 
 
-def _given_up(views: DeviceViews, nights: Sequence[Night]) -> set[int]:
+def _own_closes_ms(nights: Sequence[Night], retired: Container[int]) -> dict[int, int]:
+    """Return when each device itself closed its newest night, apart from nights in which it may still be selling."""
+    parts = (part for night in nights for part in night.devices)
+    ended = (part for part in parts if part.close or part.write_off or part.device.serial in retired)
+    newest = {part.device.serial: part.close for part in ended}
+    return {serial: close.time_ms for serial, close in newest.items() if close and not close.by_manager}
+
+
+def _given_up(views: DeviceViews, nights: Sequence[Night], closed_ms: Mapping[int, int]) -> set[int]:
     sign_offs = views.closes.sign_offs()
-    newest = {part.device.serial: part.close for night in nights for part in night.devices}
-    closed_ms = {serial: close.time_ms for serial, close in newest.items() if close and not close.by_manager}
     given_up_ms = dict(sorted((one.body.serial, one.time_ms) for one in sign_offs if one.body.type is SignOffType.LOST))
     found = {serial for serial, time_ms in given_up_ms.items() if closed_ms.get(serial, 0) > time_ms}
-    retired = {one.body.serial for one in sign_offs if one.body.type is SignOffType.RETIRED}
     written_off = ((part, part.write_off) for night in nights for part in night.devices if part.write_off)
     silent = {
         part.device.serial for part, how in written_off if how.is_for_good or (part.has_opened and not part.close)
     }
-    return {*views.trust.revocations.serials(), *({*given_up_ms, *silent} - found), *(retired - closed_ms.keys())}
+    return {*views.trust.revocations.serials(), *({*given_up_ms, *silent} - found)}
 
 
 def _not_closed_since_write_off(views: DeviceViews) -> Iterator[int]:
@@ -63,11 +70,8 @@ def _not_closed_since_write_off(views: DeviceViews) -> Iterator[int]:
             yield body.serial
 
 
-def _is_back_and_closed(views: DeviceViews, nights: Sequence[Night], clocks: ClockReports | None, serial: int) -> bool:
-    """Return True if it has started since it was given up, and has itself closed all that it is known to have sold.
-
-    A device that had closed before it went missing signs no further close, so only its start shows that it was found.
-    """
+def _has_started_since(views: DeviceViews, clocks: ClockReports | None, serial: int) -> bool:
+    """A device that had closed before its write-off signs no further close, so only a start shows that it was found."""
     sign_offs = (entry for entry in views.closes.sign_offs() if entry.body.serial == serial)
     write_offs = [entry for entry in sign_offs if entry.body.type is SignOffType.LOST]
     if not write_offs or serial in views.trust.revocations:
@@ -77,10 +81,7 @@ def _is_back_and_closed(views: DeviceViews, nights: Sequence[Night], clocks: Clo
     new_logs = (log_id for log_id in views.closes.logs(serial) if log_id not in write_off.body.heads)
     geneses = (views.closes.geneses[log_id] for log_id in new_logs)
     starts = (genesis for genesis in geneses if genesis.lane is Lane.CONTROL)
-    has_started_since = any(_started_ms(start, clocks) > write_off.time_ms for start in starts)
-    parts = [part for night in nights if (part := night.part_of(serial)) is not None]
-    close = parts[-1].close if parts else None
-    return has_started_since and close is not None and not close.by_manager
+    return any(_started_ms(start, clocks) > write_off.time_ms for start in starts)
 
 
 def _started_ms(start: Genesis, clocks: ClockReports | None) -> int:
