@@ -6,7 +6,9 @@ from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.wristband_record import decode_record
+from mesh.payments.views.wristbands.adjustments import disputed_gaps_cost_minor
 from mesh.payments.views.wristbands.questions import Choice
+from mesh.payments.views.wristbands.replacements import guests_cap_minor
 from tests.simulators.people.money import closing
 from tests.simulators.people.money.excuses import Excuse
 from tests.simulators.people.money.scenes import after, play
@@ -86,6 +88,17 @@ def test_hidden_sales_and_the_reimbursement_share_one_cap(is_deferred):
         sign(festival, Answers())
         assert amounts(festival) == (24, 19, 30)
         assert not has_unsigned_outcomes(festival.office)
+
+
+def test_disputed_gap_of_a_replacement_counts_towards_the_cap_of_the_old_wristband():
+    offline = OFFLINE.replace("top_up=50", "top_up=100 lose_wristband ask_at_till")
+    with after(f"{offline} buy=3 thief.buy@C=8 thief.buy@B=2 thief.buy@B=3 thief.buy@C=6 buy=2 lose@B") as festival:
+        closing.gather(festival)
+        plan = sign(festival, Answers())
+        old, new = festival.counters.cards.values()
+        cards = festival.office.views.cards
+        assert disputed_gaps_cost_minor(cards.account(new))
+        assert guests_cap_minor(cards, old, 30_00) == 30_00 - plan.cost_minor
 
 
 @pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)

@@ -243,6 +243,7 @@ def test_many_seeds(seed):
         pytest.param(475080, id="nothing_points_to_a_replaced_wristband"),
         pytest.param(475108, id="use_of_a_replaced_wristband_is_deducted_once"),
         pytest.param(476007, id="found_bar_may_still_deliver_a_tap"),
+        pytest.param(476116, id="statement_has_the_money_for_a_rejected_credit"),
         pytest.param(600029, id="clone_beside_a_posted_top_up"),
         pytest.param(600203, id="reimbursed_replacement_pays_its_charge"),
     ],

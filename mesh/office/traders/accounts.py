@@ -14,7 +14,6 @@ from mesh.office.traders.figures import AppliedAdjustment, amount_due, apply_pay
 from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.office.traders.statement import WHOLE_EVENT, AppliedPayment, BarNight, Contents, amounts_by_night
 from mesh.office.traders.statement_json import contents_digest
-from mesh.payments.entries.takings import TillNight
 from mesh.payments.entries.trader import Commission, Payment
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.deposit_returns import checked_nights, receipts_above_cap, unsold_returns_minor
@@ -143,11 +142,12 @@ class Accounts:
 
     def _add_register(self, register: DeviceCertificate) -> None:
         """Give each of its bar nights to the trader who had that bar then, or else to the organiser."""
-        for bar, bar_night in self._reader.read(register, partial(self._holder, register)):
+        # A rejected credit posts nothing, but the trader answers for what its till took for it.
+        lost = {(till.night, till.bar): till.credits for till in self._lost_tills.values() if till.device == register}
+        for bar, bar_night in self._reader.read(register, partial(self._holder, register), required=lost):
             holder = self._holder(register, bar_night.night, bar)
             if holder:
-                till = self._lost_tills.get(TillNight(register.serial, bar_night.night))
-                lost_credits = till.credits if till is not None and till.bar == bar else None
+                lost_credits = lost.get((bar_night.night, bar))
                 self._bars_by_trader[holder].append(replace(bar_night, lost_credits=lost_credits))
                 continue
             self.own_bars.append(bar_night)
@@ -193,7 +193,7 @@ def _payments_for(account: TraderAccount, night: int) -> tuple[AppliedPayment, .
 
 def _due_by_night(account: TraderAccount) -> dict[int, int]:
     """Return what is due before payments, for each night with takings or corrections."""
-    with_takings = (bar for bar in account.bars if bar.figures.lines)
+    with_takings = (bar for bar in account.bars if bar.figures.lines or bar.takings.lines)
     totals = amounts_by_night(with_takings, account.trader.commission, account.corrections)
     if not totals:
         # An advance needs a night too, so that the nights sum to the event.

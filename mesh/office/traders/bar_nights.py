@@ -4,7 +4,7 @@ The unit is a bar night: one register at one bar in one night (spec/statement.md
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -100,15 +100,21 @@ class BarNightReader:
         return self.labels[register.serial] + ("" if bar in {"", register.name} else f" ({bar})")
 
     def read(
-        self, register: DeviceCertificate, holder: Callable[[int, str], str | None]
+        self,
+        register: DeviceCertificate,
+        holder: Callable[[int, str], str | None],
+        required: Collection[tuple[int, str]] = (),
     ) -> Iterator[tuple[str, BarNight]]:
-        """Yield a register's part of each night and bar after that bar, oldest first. `holder` names their trader."""
-        parts = list(self._read_nights(register, holder))
+        """Yield a register's part of each night and bar after that bar, oldest first. `holder` names their trader.
+
+        The `required` nights and bars get a part even if nothing is posted there.
+        """
+        parts = list(self._read_nights(register, holder, required))
         # A sale whose tap was aborted in a later bar night shows as unposted.
         has_unposted = any(line.item is Item.UNPOSTED for part in parts for line in part.bar_night.figures.lines)
         if has_unposted and rules_of(self.holdings.views.money_rules()).backdates_aborting_refunds:
             cancelled = cancelled_receipts(part.entries for part in parts)
-            parts = list(self._read_nights(register, holder, excluded_nonces=cancelled))
+            parts = list(self._read_nights(register, holder, required, excluded_nonces=cancelled))
         for part in parts:
             yield part.bar, part.bar_night
 
@@ -129,6 +135,7 @@ class BarNightReader:
         self,
         register: DeviceCertificate,
         holder: Callable[[int, str], str | None],
+        required: Collection[tuple[int, str]],
         excluded_nonces: Iterable[bytes] = (),
     ) -> Iterator[_PostedPart]:
         serial = register.serial
@@ -138,12 +145,13 @@ class BarNightReader:
         unlisted = DeviceProgress(DeviceNight(register, {}, {}), DeviceState.CLOSED, 0, 0)
         for night in (night.number for night in self.nights):
             took_part = (serial, night) in self._progress or self._adjusted[serial, night] or night in with_gaps
-            if not took_part:
+            required_bars = [bar for number, bar in required if number == night]
+            if not (took_part or required_bars):
                 continue
             progress = self._progress.get((serial, night), unlisted)
             parts = [
                 self._read_part(progress, night, bar, part, sellers=sellers, seller=holder(night, bar) or ORGANISER)
-                for bar, part in self._divide(progress, night).items()
+                for bar, part in self._divide(progress, night, required_bars).items()
             ]
             unposted_minor = self._gaps_minor[serial] if night in with_gaps else 0
             for bar, bar_night, entries in parts:
@@ -153,7 +161,7 @@ class BarNightReader:
                     completed = replace(completed, close=None)
                 yield _PostedPart(bar, completed, entries)
 
-    def _divide(self, progress: DeviceProgress, night: int) -> dict[str, _Part]:
+    def _divide(self, progress: DeviceProgress, night: int, required_bars: Iterable[str]) -> dict[str, _Part]:
         """Group a register's night by bar (spec/bars.md, "A register's bar")."""
         register = progress.part.device
         views = self.holdings.views
@@ -162,6 +170,8 @@ class BarNightReader:
             parts[views.venue.bars().stated(excerpt.genesis)].excerpts.append(excerpt)
         for adjustment in self._adjusted[register.serial, night]:
             parts[adjusted_bar(views, register, adjustment.body)].adjustments.append(AppliedAdjustment.of(adjustment))
+        for bar in required_bars:
+            parts.setdefault(bar, _Part([], []))
         # An empty part keeps that bar's statement provisional while further entries may arrive.
         may_lack_entries = not progress.is_complete or self._gaps_minor[register.serial] != 0
         if not parts or may_lack_entries:
