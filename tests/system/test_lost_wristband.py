@@ -1,6 +1,7 @@
 """The help desk blocks a wristband from a paired browser, and a real till then serves only its owner."""
 
 import re
+import signal
 
 import pytest
 import trio
@@ -8,6 +9,8 @@ from click.testing import CliRunner
 
 from gateway.office.pages.blocks import describe_block
 from mesh.cli import main
+from mesh.office.manager import manager_holdings
+from mesh.office.publishing import PublishingRound
 from mesh.office.state import load_office
 from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import Device
@@ -91,6 +94,33 @@ def test_command_fetches_blocks_and_publishes_with_one_load_of_the_manager(tmp_p
     assert "Published to Entrance." in result.output and Effect.NOT_PUBLISHED not in result.output, result.output
     assert len(loaded) == 1
     assert till.tap("topup 20")["event"] == "red"
+
+
+@pytest.mark.parametrize(
+    "command", [("block", "{}"), ("credit-top-up", "{}", "5", "--till=Entrance")], ids=["one load", "two loads"]
+)
+def test_ctrl_c_during_the_fetch_signs_nothing(tmp_path, stack, monkeypatch, command):
+    office = create_office(tmp_path / "event")
+    till = Reader(enrol(office, "Entrance", "till"), stack)
+    till.start()
+    number = till.tap("topup 20")["wristband"]
+    fetch = PublishingRound.run
+
+    async def interrupted(publishing):
+        await fetch(publishing)
+        signal.raise_signal(signal.SIGINT)
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(PublishingRound, "run", interrupted)
+    monkeypatch.setattr("mesh.office.publishing._NEXT_S", 0)
+    network = ("--no-mdns", "--interface=127.0.0.1", f"--peer=127.0.0.1:{till.program.first('ready')['port']}")
+    words = (word.format(number) for word in command)
+    result = CliRunner().invoke(main, ["cases", *words, f"--venue={office}", *network])
+    assert (result.exit_code, result.output.split()[-1]) == (1, "Aborted!"), result.output
+    with manager_holdings(office) as holdings:
+        cards = holdings.views.cards
+        (card,) = cards.cards()
+        assert not holdings.views.blocks.all_blocked(cards) and not cards.account(card).claims
 
 
 def test_command_names_the_registers_that_may_lack_a_block(tmp_path, stack, monkeypatch):

@@ -6,12 +6,7 @@ from typing import Any
 
 import click
 
-from gateway.office.commands.publish import (
-    network_options,
-    print_registry_update,
-    report_publication,
-    sync_with_devices,
-)
+from gateway.office.commands.publish import fetch_entries, network_options, report_publication, sync_with_devices
 from mesh.commands.options import venue_option
 from mesh.commands.output import echo
 from mesh.office.backends import remove_backend, retry_backend
@@ -42,8 +37,7 @@ def remove_backend_command(backend: str, venue: Path, **network: Any) -> None:
 
 
 def _publish(action: Callable[[Path, str], str], backend: str, venue: Path, network: dict[str, Any]) -> None:
-    publication = sync_with_devices(venue, **network, quiet=True)
-    print_registry_update(publication.recovery)
+    fetch_entries(venue, **network)
     echo(action(venue, backend))
     publication = sync_with_devices(venue, **network, quiet=True)
     report_publication(venue, publication, "No device was reached, so the request is not published yet")

@@ -356,10 +356,7 @@ def block(number: str, venue: Path, *, undo: bool, **network: Any) -> None:
     def find_unconfirmed(manager: Device) -> list[str]:
         return find_delivery(manager.views, find_wristband(number, manager.cards.known_cards())).unconfirmed
 
-    if_unreached = "No device was reached, so this is not published yet"
-    act_and_publish(
-        venue, network, act, if_unreached=if_unreached, if_unfetched=NOT_FETCHED, find_unconfirmed=find_unconfirmed
-    )
+    act_and_publish(venue, network, act, if_unfetched=NOT_FETCHED, find_unconfirmed=find_unconfirmed)
 
 
 def _report(venue: Path, publication: Publication, document: Fields | None) -> None:

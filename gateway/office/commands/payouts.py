@@ -360,7 +360,7 @@ def _finish(venue: Path, network: dict[str, Any], lines: Iterable[str], *, dry_r
 
 def _connect(venue: Path, ledger: str | None, **network: Any) -> DirectoryOffice:
     def sync(address: str | None) -> None:
-        sync_with_devices(venue, **network, ledger=address, quiet=True)
+        sync_with_devices(venue, **network, ledger=address, quiet=True).raise_if_interrupted()
 
     return connect_office(venue, sync, ledger, network["interface"], mdns=network["mdns"])
 
@@ -374,4 +374,4 @@ def _fetch_entries(venue: Path, network: dict[str, Any]) -> bool:
 
 def _publish(venue: Path, network: dict[str, Any], *, is_reached: bool) -> None:
     publication = sync_with_devices(venue, **network, quiet=True) if is_reached else Publication(venue)
-    report_publication(venue, publication, "No device was reached, so this is not published yet")
+    report_publication(venue, publication)

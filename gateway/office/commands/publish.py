@@ -50,6 +50,7 @@ from mesh.shell.system.services import load_service
 _LINK_EVENTS: Final = frozenset({"met", "parted", "in_step"})
 """Connection events to suppress: three lines per device would bury the result."""
 _NAMES_SHOWN_MAX: Final = 10
+_NOT_PUBLISHED: Final = "No device was reached, so this is not published yet"
 _FETCHING: Final = "Fetching updates from the devices."
 NOT_FETCHED: Final = (
     "WARNING: no device was reached. The office may not have the latest sales, and this decision covers only those "
@@ -70,6 +71,7 @@ class Publication:
     ledger: str | None = None
     """The ledger's address, if the office knows one."""
     ledger_warning: str = ""
+    is_interrupted: bool = False
     find_unconfirmed: Callable[[Device], Iterable[str]] = lambda manager: ()
     """Names the registers that are not known to have the command's own change."""
     _discovered: dict[str, PeerFound] = field(default_factory=dict)
@@ -82,6 +84,11 @@ class Publication:
                 "Published to the ledger only. Upgraded devices with an uplink download the changes and pass them on."
             )
         return f"Published to {format_list(self.reached, _NAMES_SHOWN_MAX)}. Devices pass the changes on to each other."
+
+    def raise_if_interrupted(self) -> None:
+        """Ctrl-C only ends a round. A command must not go on to sign what it was fetching for."""
+        if self.is_interrupted:
+            raise KeyboardInterrupt
 
     async def prepare(self, manager: Device, output: Output) -> None:
         config = OfficeState.of(self.venue, manager).config
@@ -103,6 +110,7 @@ class Publication:
             async def until_stopped() -> None:
                 async for _ in program.typed:
                     pass
+                self.is_interrupted = True
                 nursery.cancel_scope.cancel()
 
             nursery.start_soon(until_stopped)
@@ -267,6 +275,7 @@ def fetch_entries(venue: Path, **network: Any) -> Publication:
 
 def _report_fetch(publication: Publication) -> None:
     print_registry_update(publication.recovery)
+    publication.raise_if_interrupted()
     if publication.ledger_warning and not publication.reached:
         click.echo(publication.ledger_warning, err=True)
 
@@ -285,7 +294,7 @@ def act_and_publish(
     network: dict[str, Any],
     action: Callable[[Device], Awaitable[None]],
     *,
-    if_unreached: str,
+    if_unreached: str = _NOT_PUBLISHED,
     if_unfetched: str = "",
     find_unconfirmed: Callable[[Device], Iterable[str]] = lambda manager: (),
 ) -> None:
@@ -320,10 +329,10 @@ def decide_and_publish(venue: Path, network: dict[str, Any], decide: Callable[[]
         click.echo(NOT_FETCHED, err=True)
     if decide() and publication.reached:
         publication = sync_with_devices(venue, **network, quiet=True)
-    report_publication(venue, publication, "No device was reached, so this is not published yet")
+    report_publication(venue, publication)
 
 
-def report_publication(venue: Path, publication: Publication, if_unreached: str) -> None:
+def report_publication(venue: Path, publication: Publication, if_unreached: str = _NOT_PUBLISHED) -> None:
     """Print which devices were reached, or else `if_unreached` and how to publish."""
     if publication.reached:
         print_notice("\n".join([publication.summary, *publication.warnings]))
