@@ -10,6 +10,8 @@ ENTRY_BODY_BYTES_MAX: Final = 32 * 1024
 """Large enough for a fork proof, which embeds a genesis and two entries of any ordinary size."""
 ENTRY_BYTES_MAX: Final = ENTRY_BODY_BYTES_MAX + 256
 """Largest entry: payload and signature."""
+ENTRY_HEAD_BYTES: Final = 8
+"""Upper bound for the CBOR header of an entry in a batch."""
 ENTRY_SEQ_MAX: Final = 2**32 - 1
 ENTRY_KIND_MAX: Final = 2**16 - 1
 TIME_MS_MAX: Final = 2**53

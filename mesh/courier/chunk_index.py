@@ -24,8 +24,6 @@ from mesh.replication.frontier import Branch, LogState, Segment
 type Stores = Callable[[bytes], BatchSource]
 """Returns the store that has the log with this id."""
 
-ENTRY_HEAD_BYTES: Final = 8
-"""Upper bound on the CBOR overhead per entry in a batch."""
 _PARCEL_HEAD_BYTES: Final = 96
 """Upper bound on a parcel's key id, nonce, authentication tag and CBOR headers."""
 COMPRESSION_RATIO_MAX: Final = 4

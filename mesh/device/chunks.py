@@ -12,12 +12,9 @@ from itertools import accumulate
 from mesh.core.chain import EntryBatch, encode_batch, split_batch
 from mesh.core.entry import verify_signature
 from mesh.errors import PeerError
-from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
+from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_HEAD_BYTES
 from mesh.ports import BatchSource, Chunk
 from mesh.replication.frontier import Segment
-
-_ENTRY_HEAD_BYTES = 8
-"""Upper bound for the CBOR header of an entry in a batch."""
 
 
 def read_chunk(store: BatchSource, log_id: bytes, segments: Sequence[Segment], log_key: bytes) -> Chunk | None:
@@ -77,7 +74,7 @@ def _end_at_valid_signature(
 
 
 def _count_fitting(entries: Sequence[bytes], bytes_max: int) -> int:
-    return bisect_right(list(accumulate(len(entry) + _ENTRY_HEAD_BYTES for entry in entries)), bytes_max)
+    return bisect_right(list(accumulate(len(entry) + ENTRY_HEAD_BYTES for entry in entries)), bytes_max)
 
 
 def _signed_length(entries: Sequence[bytes], log_key: bytes) -> int:

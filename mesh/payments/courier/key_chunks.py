@@ -8,9 +8,8 @@ from collections.abc import Sequence
 
 from mesh.core.chain import Genesis
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.courier.chunk_index import ENTRY_HEAD_BYTES
 from mesh.courier.snapshot import KeyChunk
-from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
+from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_HEAD_BYTES
 from mesh.payments.views.monitoring.priority_entries import KEY_KINDS, PriorityEntry
 from mesh.replication.frontier import LogState, Segment
 

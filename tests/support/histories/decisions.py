@@ -9,7 +9,7 @@ from mesh.core.kinds import Kind
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.reimbursement import ReimbursementBody
 from mesh.payments.formats.offline_limits import ConfiguredLimits
-from mesh.payments.views.wristbands.reimbursements import cap_left_minor, spend_branches
+from mesh.payments.views.wristbands.reimbursements import cap_left_minor, net_debit, spend_branches
 from mesh.payments.views.wristbands.resolution import CannotResolve, draft_decision
 from tests.support.histories.clone_case import MANAGERS, VENUE, ClonedWristband
 from tests.support.replication.network import runs_of
@@ -64,7 +64,7 @@ class Dispute(ClonedWristband):
         """Reimburse as a till does. It always knows its own claims, but perhaps none of the decisions."""
         account = self.replica(without=[self.office, self.deputy]).account(self.band)
         side = self.rng.choice(spend_branches(account))
-        amount_minor = min(side.took_minor, cap_left_minor(account, side.consumed, self.caps[-1]))
+        amount_minor = min(net_debit(side.taps), cap_left_minor(account, side.consumed, self.caps[-1]))
         if amount_minor > 0 and all(credit.consumed != side.consumed for credit in account.borne):
             body = ReimbursementBody(self.band.card, side.consumed, side.taps[0].tap_id, amount_minor)
             self.till.append(Kind.BORNE, body.encode())

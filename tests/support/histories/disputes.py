@@ -13,7 +13,7 @@ from mesh.payments.views.wristbands.cases import NoSuchCase, branch_name
 from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.other_hands import list_taps, select_dispute
-from mesh.payments.views.wristbands.reimbursements import spend_branches
+from mesh.payments.views.wristbands.reimbursements import net_debit, spend_branches
 from mesh.payments.views.wristbands.resolution import CannotResolve, draft_decision
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import VENUE, ClonedWristband
@@ -174,7 +174,7 @@ class DisputedHistory(ClonedWristband):
         if branches := spend_branches(self.partial_replica().account(chip)):
             branch = self.rng.choice(branches)
             tap = next(tap for tap in branch.taps if tap.is_posted)
-            body = ReimbursementBody(chip.card, branch.consumed, tap.tap_id, max(1, branch.took_minor))
+            body = ReimbursementBody(chip.card, branch.consumed, tap.tap_id, max(1, net_debit(branch.taps)))
             self.till.append(Kind.BORNE, body.encode())
 
     def credit_top_up(self, chip):

@@ -76,11 +76,6 @@ class SpendBranch(Struct, frozen=True):
     consumed: bytes
     taps: tuple[Transaction, ...]
 
-    @property
-    def took_minor(self) -> int:
-        """The branch's net debit."""
-        return net_debit(self.taps)
-
 
 def net_debit(taps: Iterable[Transaction]) -> int:
     """Return debits minus credits in minor units, or 0 if that is negative."""
