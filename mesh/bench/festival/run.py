@@ -54,6 +54,7 @@ def measure_festival(size: FestivalSize, rows: Collection[Row], keep: Path | Non
         raise LocalError("this benchmark needs Linux, because it reads CPU time and memory from /proc")
     with ExitStack() as stack:
         parent = keep or Path(stack.enter_context(TemporaryDirectory(prefix="tapmesh-bench-")))
+        parent.mkdir(parents=True, exist_ok=True)
         tenth = FestivalBenchmark(parent, replace(size, sales=size.sales // 10), report).measure(set(rows) - CLONE_ROWS)
         full = FestivalBenchmark(parent, size, report).measure(rows)
     return {"sizes": [tenth, full], "machine": describe_machine()}
