@@ -8,7 +8,9 @@ import pytest
 from gateway.office.text.payouts import describe_hold
 from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind
+from mesh.office.adjustments.manual import Party, PartyType, plan_correction, plan_payment
 from mesh.office.adjustments.missing_taps import plan_missing_taps
+from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import plan_closing
 from mesh.office.payouts import holds
@@ -182,6 +184,17 @@ def test_first_credit_above_the_cap_waits_for_its_money_or_the_manager():
         assert paid_euros(event) == 0
         choose_last(event)
         assert paid_euros(event) == 295
+
+
+@pytest.mark.parametrize("is_by_hand", [False, True], ids=["to another wristband", "by hand"])
+def test_credit_that_counts_twice_cannot_leave_the_wristband(is_by_hand):
+    with after("top_up=50 Bob.top_up partition@B top_up@B=20 lose@B write_off make_up_for_top_up find") as event:
+        source, target = (Party(PartyType.WRISTBAND, event.number(band)) for _, band in event.wristbands())
+        by_hand = partial(plan_payment, event.office, source.name, note="gone home")
+        plan = by_hand if is_by_hand else partial(plan_correction, event.office, source=source, target=target, note="x")
+        assert plan(amount="70").adjustments
+        with pytest.raises(CannotAdjust, match=r"may have EUR 20\.00 twice"):
+            plan(amount="70.01")
 
 
 # -- A reserved payout -------------------------------------------------------------------------------------------------

@@ -17,11 +17,12 @@ from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerA
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.formats.tap_labels import REPAID_DEPOSITS, with_prefix
-from mesh.payments.remedies import Caution, SettleMissingTaps, ShowCase, option
+from mesh.payments.remedies import Caution, SettleDoubts, SettleMissingTaps, ShowCase, option
+from mesh.payments.views.missing_taps import wristband_source
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.scope import select_night
-from mesh.payments.views.night.stale_adjustments import is_stale_correction
+from mesh.payments.views.night.stale_adjustments import is_stale_correction, stale_credit_minor
 from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
 from mesh.payments.views.stand_ins import as_stand_in, was_signed
 from mesh.payments.views.tickets.duplicates import holders_of
@@ -31,6 +32,7 @@ from mesh.payments.views.wristbands.allowance import is_allowance, void_label
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, paid_out_minor
 from mesh.payments.views.wristbands.replacements import with_predecessors
+from mesh.payments.views.wristbands.statement import wristband_statement
 from mesh.values import replace
 
 REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
@@ -77,7 +79,7 @@ def plan_payment(holdings: Holdings, wristband: str, amount: str, note: str) -> 
         wristband_minor=-parse_amount(holdings, amount),
         note=note,
     )
-    return _plan(holdings, [draft], None)
+    return _refuse_stale_credit(holdings, _plan(holdings, [draft], None))
 
 
 def plan_correction(
@@ -120,7 +122,20 @@ def plan_correction(
     credit = _credit(holdings, empty, target, amount_minor)
     if credit.card == debit.card:
         raise CannotAdjust("choose two different wristbands")
-    return _plan(holdings, [debit, credit], night)
+    return _refuse_stale_credit(holdings, _plan(holdings, [debit, credit], night))
+
+
+def _refuse_stale_credit(holdings: Holdings, plan: AdjustmentPlan) -> AdjustmentPlan:
+    """The closing cancels a credit whose tap has arrived. If the guest has had it by then, the venue pays it twice."""
+    views = holdings.views
+    for debit in (body for body in plan.adjustments if body.wristband_minor < 0):
+        statement = wristband_statement(wristband_source(views, entry_reader(holdings)), debit.card)
+        stale_minor = stale_credit_minor(views, debit.card, statement)
+        if stale_minor and statement.own_minor + debit.wristband_minor < stale_minor:
+            amount, number = event_config(views).currency.format(stale_minor), wristband_number(debit.card)
+            cause = f"wristband {number} may have {amount} twice, as a correction and as the tap that it replaced"
+            raise CannotAdjust(cause, ". First ", SettleDoubts())
+    return plan
 
 
 def _plan_for_tap(

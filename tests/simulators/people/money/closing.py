@@ -114,11 +114,11 @@ def _asks_about_charge(festival: Festival) -> bool:
 def decide_truthfully(festival: Festival, step: Step) -> None:
     """The informed manager decides the missing taps, with the commands that override the standard outcomes."""
     adjustments.decide_missing_taps(festival)
-    _correct_drawers(festival)
-    refunds.honour_untrusted_voids(festival)
     for row in list(stand_in_outcomes(festival.office, Answers())):
         festival.story.append(f"Office confirms '{row.chosen}': {row.detail}")
         festival.venue.publish(Kind.MANAGER_ADJUSTMENT, *(body for _, body in row.entries))
+    _correct_drawers(festival)
+    refunds.honour_untrusted_voids(festival)
 
 
 def _overlook_mistyped_top_ups(festival: Festival) -> None:
