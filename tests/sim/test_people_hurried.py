@@ -244,6 +244,8 @@ def test_many_seeds(seed):
         pytest.param(475108, id="use_of_a_replaced_wristband_is_deducted_once"),
         pytest.param(476007, id="found_bar_may_still_deliver_a_tap"),
         pytest.param(476116, id="statement_has_the_money_for_a_rejected_credit"),
+        pytest.param(477002, id="kept_top_up_is_in_an_earlier_drawer"),
+        pytest.param(477390, id="lapsed_refund_is_charged_to_the_replacement"),
         pytest.param(600029, id="clone_beside_a_posted_top_up"),
         pytest.param(600203, id="reimbursed_replacement_pays_its_charge"),
     ],

@@ -330,6 +330,12 @@ def test_write_of_a_till_that_stopped_with_it_open_has_two_histories(amount, dou
     assert evidence[0] == evidence[1]
 
 
+@pytest.mark.parametrize("tear", ["!ac", "!bc", "!ax"], ids=["written", "not written", "power cut"])
+@pytest.mark.parametrize("visit", ["check_balance partition", "partition check_balance"], ids=["synced", "lost"])
+def test_count_of_a_lost_till_lacks_a_torn_top_up_of_an_earlier_night(tear, visit):
+    close(f"top_up=30 top_up=5#4{tear} next_night {visit} top_up=20 lose buy@B hurried")
+
+
 def test_lost_tills_credit_has_two_histories():
     """The till gives 1.00 without a receipt, or takes 1.00 for a top-up."""
     evidence = []

@@ -19,7 +19,12 @@ from gateway.settlement.journal.draft import Heading, JournalDraft, sum_balances
 from mesh.office.traders.accounts import Accounts
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook
-from mesh.office.traders.lost_tills import countable_tills, group_by_drawer, received_on_statement_minor
+from mesh.office.traders.lost_tills import (
+    countable_tills,
+    group_by_drawer,
+    paid_earlier_minor,
+    received_on_statement_minor,
+)
 from mesh.payments.views.night.holdings import Holdings
 
 
@@ -43,6 +48,7 @@ def find_excesses(holdings: Holdings, book: TraderBook) -> Iterator[Excess]:
         if own := [(till, received_minor) for till, received_minor in counts if till in nights]:
             till, received_minor = own[-1]
             stated_minor = received_on_statement_minor(bar.takings for bar in bars if bar.night >= till.night)
+            stated_minor -= paid_earlier_minor(holdings.views, till)
             yield Excess(first.trader, max(0, received_minor - stated_minor))
 
 

@@ -24,7 +24,9 @@ from mesh.payments.views.night.adjustments import night_adjustments
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
+from mesh.payments.views.unfinished_top_ups import listed_top_ups
 from mesh.payments.views.workplaces import adjusted_bar, bars_in_night
 from mesh.values import replace
 
@@ -41,6 +43,8 @@ class LostTill(NamedTuple):
     credits: LostCredits
     count_from: int
     """The night with which a count must begin, so that it has the money for these credits."""
+    paid_earlier_minor: int
+    """What the statement has since then, although an earlier night's drawer got the money."""
 
 
 class DividedCount(NamedTuple):
@@ -90,7 +94,8 @@ def find_lost_tills(holdings: Holdings, book: TraderBook) -> dict[TillNight, Los
             lost = LostCredits(credits_minor[till], taken_minor, rejected_minor[till])
             device = devices[till.serial]
             count_from = _first_night_to_count(views, book, device, till.night, trader)
-            found[till] = LostTill(device, till.night, bars[till], trader, lost, count_from)
+            earlier_minor = paid_earlier_minor(views, TillNight(device.serial, count_from))
+            found[till] = LostTill(device, till.night, bars[till], trader, lost, count_from, earlier_minor)
     return found
 
 
@@ -106,8 +111,23 @@ def countable_tills(holdings: Holdings, book: TraderBook) -> list[LostTill]:
             bar = bars_in_night(views, device, night)[-1]
             if trader := book.holder(device.serial, night, current_night(nights).number, bar):
                 count_from = _first_night_to_count(views, book, device, night, trader)
-                tills.append(LostTill(device, night, bar, trader, LostCredits(0, 0), count_from))
+                earlier_minor = paid_earlier_minor(views, TillNight(device.serial, count_from))
+                tills.append(LostTill(device, night, bar, trader, LostCredits(0, 0), count_from, earlier_minor))
     return tills
+
+
+def paid_earlier_minor(views: DeviceViews, since: TillNight) -> int:
+    """Sum the torn top-ups that a till took before a night, and committed in it or later, when the guest came back."""
+    index, cards = NightIndex(find_nights(views)), views.cards
+    total_minor = 0
+    for top_up in listed_top_ups(views).values():
+        if top_up.serial != since.serial or top_up.is_refund or top_up.money is None:
+            continue
+        paid_night = index.night_of(top_up.money.log_id, top_up.money.seq)
+        commits = (tap for tap in cards.account(top_up.tap.card).counted if tap.tap_id == top_up.tap.tap_id)
+        if any(paid_night < since.night <= index.night_of(cards.log_id(tap), tap.seq) for tap in commits):
+            total_minor += top_up.tap.amount_minor
+    return total_minor
 
 
 def _first_night_to_count(
@@ -151,7 +171,7 @@ def divide_count(nights: Sequence[LostTill], bars: Iterable[BarNight], received_
     """
     first = nights[0]
     counted = (bar for bar in bars if int(bar.serial) == first.device.serial and bar.night >= first.count_from)
-    on_statement_minor = received_on_statement_minor(bar.figures for bar in counted)
+    on_statement_minor = received_on_statement_minor(bar.figures for bar in counted) - first.paid_earlier_minor
     on_statement_minor -= sum(till.credits.reconstructed_minor for till in nights)  # The figures count them as cash.
     remaining_minor = max(0, received_minor - on_statement_minor)
     taken_minor = []

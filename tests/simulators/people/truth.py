@@ -134,6 +134,8 @@ class Deal:
     is_guessed: bool = False
     """True if a manager had to give one verdict for it and for other taps, and no verdict was true of all."""
     night: int = 0
+    drawer_night: int = 0
+    """When its money changed hands. A till may record the outcome of a torn top-up in a later night."""
     bar: str = ""
     """Where its register stood, or the register's name if that was in no bar."""
 

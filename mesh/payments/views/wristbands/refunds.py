@@ -12,6 +12,7 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formats.tap_labels import UNTAPPED_REST, goods_part
 from mesh.payments.views.wristbands.account import SignedAdjustment, WristbandAccount
+from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.values import replace
 
 
@@ -26,6 +27,13 @@ def limit_refunds(account: WristbandAccount, adjustments: Iterable[SignedAdjustm
             body = body.limited_to(refundable_minor(so_far, body.purchase, body.serial))
         limited.append(signed._replace(body=body))
     return tuple(limited)
+
+
+def lapsed_refunds_minor(account: WristbandAccount) -> int:
+    """Return the part of the managers' refunds that does not count, because a register has refunded it too."""
+    as_signed = {signed.entry_id: signed.body for signed in signed_adjustments(account.claims)}
+    refunds = (signed for signed in account.adjustments if signed.body.purchase)
+    return sum(as_signed[signed.entry_id].wristband_minor - signed.body.wristband_minor for signed in refunds)
 
 
 def refundable_minor(account: WristbandAccount, purchase: Purchase, serial: int | None) -> int:

@@ -15,6 +15,7 @@ from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import disputed_gaps_cost_minor, hidden_sales_cost_minor
 from mesh.payments.views.wristbands.cancelled_credits import cancelled_on_chip_minor
 from mesh.payments.views.wristbands.late_purchases import deducted_by_ledger, find_late_purchases
+from mesh.payments.views.wristbands.refunds import lapsed_refunds_minor
 from mesh.payments.views.wristbands.reimbursements import reimbursed_minor
 from mesh.payments.views.wristbands.reissues import disposed_minor, latest_review, outgoing_reissues, transferred_minor
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
@@ -61,6 +62,8 @@ def assess_replaced(cards: Wristbands, card: bytes, account: WristbandAccount | 
     if not replaced.shortfall_minor:  # Lapsed credits only explain an overdraft, and registers assess at every tap.
         return replaced
     lapsed_minor = cancelled_on_chip_minor(cards, card, account) + _withdrawn_carry_minor(cards, card)
+    if rules_of(cards.rules()).charges_cancelled_credits:
+        lapsed_minor += lapsed_refunds_minor(account)
     return replace(replaced, lapsed_minor=lapsed_minor)
 
 

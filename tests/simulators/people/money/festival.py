@@ -149,6 +149,8 @@ class Festival:
             for deal in self.truth.deals_at(device.name):
                 if (deal.moment or deal.begun) > self._located_until:
                     deal.night = device.shown_night() or 1
+                    if not deal.drawer_night or deal.amount < 0:  # A guest pays before the tap.
+                        deal.drawer_night = deal.night
                     deal.bar = self.truth.stands_at.get(device.name, device.certificate.name)
                 # Such a void cancels the sale itself, even if the register has moved since.
                 if deal.is_voided_off_chip and deal.voids:

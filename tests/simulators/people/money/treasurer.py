@@ -92,7 +92,7 @@ def _count(festival: Festival, nights: Sequence[LostTill], bars: Sequence[BarNig
     A shortage looks like credits for which the till took nothing. The form says that the organiser bears those.
     """
     till, enrolled = nights[0], festival.venue.enrolled
-    deals = (deal for deal in festival.truth.deals_of(till.trader) if deal.night >= till.count_from)
+    deals = (deal for deal in festival.truth.deals_of(till.trader) if deal.drawer_night >= till.count_from)
     at_till = [deal for deal in deals if deal.place in enrolled and enrolled[deal.place].certificate == till.device]
     received = sum(deal.taken_in_cash + deal.taken_by_card for deal in at_till)
     shortage = sum(deal.shortage for deal in at_till)
