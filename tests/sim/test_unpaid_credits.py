@@ -336,6 +336,18 @@ def test_count_of_a_lost_till_lacks_a_torn_top_up_of_an_earlier_night(tear, visi
     close(f"top_up=30 top_up=5#4{tear} next_night {visit} top_up=20 lose buy@B hurried")
 
 
+@pytest.mark.parametrize("manager", ["hurried", ""], ids=["hurried", "informed"])
+@pytest.mark.parametrize("guest", ["", "Bob."], ids=["signed", "unsigned"])
+@pytest.mark.parametrize("later", ["", "buy@{0}=5"], ids=["one write", "two writes"])
+@pytest.mark.parametrize("register", ["A", "C"], ids=["till", "bar"])
+def test_torn_cup_return_at_a_lost_register_counts_once_at_the_organisers_cost(register, later, guest, manager):
+    story = f"top_up return_cups@{{0}}#0!ac next_night partition@{{0}} {later} lose@{{0}} check_balance@B".format(
+        register
+    )
+    outcome = close(" ".join(guest + word for word in story.split()) + f" {manager}")
+    assert outcome.excused.keys() <= {Excuse.STALE_READER}
+
+
 def test_lost_tills_credit_has_two_histories():
     """The till gives 1.00 without a receipt, or takes 1.00 for a top-up."""
     evidence = []
