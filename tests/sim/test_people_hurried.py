@@ -246,6 +246,7 @@ def test_many_seeds(seed):
         pytest.param(476116, id="statement_has_the_money_for_a_rejected_credit"),
         pytest.param(477002, id="kept_top_up_is_in_an_earlier_drawer"),
         pytest.param(477390, id="lapsed_refund_is_charged_to_the_replacement"),
+        pytest.param(478391, id="void_of_a_large_return_is_given_up"),
         pytest.param(600029, id="clone_beside_a_posted_top_up"),
         pytest.param(600203, id="reimbursed_replacement_pays_its_charge"),
     ],

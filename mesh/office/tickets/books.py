@@ -12,7 +12,9 @@ from mesh.office.tickets.evidence import find_possible_rebookings, find_uncovere
 from mesh.office.tickets.orders import ShopOrders, load_orders
 from mesh.office.tickets.shop_list import Place
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
+from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.formats.currency import Currency
+from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.provisional import find_finality
 from mesh.payments.views.night.stale_adjustments import unloaded_credit
@@ -180,6 +182,7 @@ class _RefundSafety:
         self._is_final = self._has_ended and not find_finality(holdings).is_provisional
         self.lost = [_TillAcks(till.name, acknowledged(till.serial)) for till in lost_tills(views)]
         self._tickets = views.tickets
+        self._holdings = holdings
 
     def obstacle(self, credit: TicketCredit, fate: Fate) -> str:
         """Return why this part of a ticket's credit must not be refunded, or an empty string if it may."""
@@ -188,7 +191,7 @@ class _RefundSafety:
                 return ""
             numbers = ", ".join(wristband_number(load.body.card) for load in credit.loads)
             return f"it was loaded onto {numbers}"
-        if credit.interrupted:
+        if any(not self._is_final or self._is_on_wristband(load.body) for load in credit.interrupted):
             return "an interrupted tap may have loaded it"
         if self._is_final:
             # A lost till's loads may never arrive. The venue bears those, or no guest would ever be refunded.
@@ -200,6 +203,14 @@ class _RefundSafety:
         if names := _name_possible_loaders(self.lost, credit):
             return f"the closing is not complete, and a lost or revoked till may have loaded it: {names}"
         return ""
+
+    def _is_on_wristband(self, load: TicketLoad) -> bool:
+        """Return True if the closing has a credit for this load. Nothing else will ever end one at a lost till."""
+        drafts = (taps.draft for taps in TapSearch.of(self._holdings).find([load.card], with_posted=True))
+        return any(
+            draft.subject == load.tap_id or (draft.top_ups_minor > 0 and draft.covers(load.written, load.write_seq))
+            for draft in drafts
+        )
 
     def _is_deducted(self, credit: TicketCredit) -> bool:
         """Return True if charges have taken all of the cancelled credit back, and overdrawn no wristband."""

@@ -63,6 +63,11 @@ class UnfinishedTopUp(NamedTuple):
     def is_refund(self) -> bool:
         return self.tap.operation not in TOP_UPS
 
+    @property
+    def is_owed_rest(self) -> bool:
+        """True for the rest of a refund that staff have put off. It wrote nothing."""
+        return self.tap.operation is Operation.VOID and self.deposits_minor is not None
+
 
 def kept_top_ups(views: DeviceViews, serial: int | None = None) -> dict[bytes, UnfinishedTopUp]:
     """Return those for which staff ever answered "kept", at one till or at all, by tap id."""
@@ -221,10 +226,9 @@ def _is_posted_with_gap(account: WristbandAccount, top_up: UnfinishedTopUp, body
     if body.top_ups_minor > 0 and (not top_up.is_refund or rules_of(account.rules).keeps_torn_top_ups):
         return posts_credit_of(account, body, top_up.serial, top_up.tap.amount_minor, is_refund=top_up.is_refund)
     fills_gap = body.gap not in {None, UNFINISHED_TOP_UP}
-    is_owed_rest = top_up.tap.operation is Operation.VOID and top_up.deposits_minor is not None  # It wrote nothing.
     return (
         top_up.is_refund
-        and not is_owed_rest
+        and not top_up.is_owed_rest
         and fills_gap
         and body.serial == top_up.serial
         and body.wristband_minor > 0

@@ -134,7 +134,7 @@ class GapDrafter:
         """Return how much of a gap's credits to take for the write of a torn one, and not for another payment."""
         amount_minor = torn.tap.amount_minor
         if torn.is_refund:
-            return amount_minor if self._is_torn_return(gap, torn) else 0
+            return amount_minor if self._is_torn_refund(gap, torn) else 0
         if gap.writes > 1:
             return amount_minor if self._includes_top_up(gap, amount_minor) else 0
         is_same = torn.till in gap.witness.writers and gap.change_minor == amount_minor and not torn.is_ticket
@@ -147,8 +147,8 @@ class GapDrafter:
         cap_minor = 0 if config is None else guests_cap_minor(self._views.cards, gap.card, config.caps.copy_minor)
         return max(0, amount_minor - cap_minor)
 
-    def _is_torn_return(self, gap: HistoryGap, torn: UnfinishedTopUp) -> bool:
-        """Only the torn tap says that this credit is for deposits. As a gap's, it would be charged to the seller."""
+    def _is_torn_refund(self, gap: HistoryGap, torn: UnfinishedTopUp) -> bool:
+        """Only the torn tap says what this credit is for, and so whether the seller or the organiser bears it."""
         is_only_source = torn.till in gap.witness.writers or (gap.writes > 1 and not self._writers.has_lost(Role.TILL))
         return self._rules.keeps_torn_top_ups and is_only_source and gap.credit_minor == torn.tap.amount_minor
 

@@ -93,7 +93,7 @@ class TapSearch:
         listed = list(unfinished_top_ups(self._views, with_posted=True, only=wanted))
         unfinished = [top_up for top_up in listed if with_posted or not adjustment_for(self._views.cards, top_up)]
         torn = {top_up.tap.card: top_up for top_up in listed if not top_up.is_refund}
-        returns = {top_up.tap.card: top_up for top_up in listed if top_up.is_refund and top_up.deposits_minor}
+        refunds = {top_up.tap.card: top_up for top_up in listed if top_up.is_refund and not top_up.is_owed_rest}
         if wanted is None:
             overview = scan_wristbands(self._views.tables, self._views.trust, {}, self._views.money_rules())
             wanted = {*overview.plain_with_gaps, *overview.others, *self._views.cards.sightings.all_cards()}
@@ -101,14 +101,14 @@ class TapSearch:
         found = [
             taps
             for card in track(sorted(wanted), "Searching for missing taps")
-            for taps in self._search(card, torn.get(card), returns.get(card), with_posted=with_posted)
+            for taps in self._search(card, torn.get(card), refunds.get(card), with_posted=with_posted)
         ]
         for top_up in unfinished:
             found += self._draft_unfinished(top_up)
         return found
 
     def _search(
-        self, card: bytes, torn: UnfinishedTopUp | None, torn_return: UnfinishedTopUp | None, *, with_posted: bool
+        self, card: bytes, torn: UnfinishedTopUp | None, torn_refund: UnfinishedTopUp | None, *, with_posted: bool
     ) -> Iterator[UnpostedTaps]:
         cards = self._views.cards
         account = cards.account(card)
@@ -122,8 +122,8 @@ class TapSearch:
         wanted = (repeat for repeat in repeats if with_posted or repeat.draft.subject not in posted)
         for repeat in (*wanted, *self._drafter.withdraw_repeats(card)):
             yield replace(repeat, draft=superseding(account, repeat.draft))
-        if torn_return:
-            gaps, _ = self._without_torn_write(gaps, torn_return)
+        if torn_refund:
+            gaps, _ = self._without_torn_write(gaps, torn_refund)
         repeatable_minor = 0
         if torn:
             gaps, repeatable_minor = self._without_torn_write(gaps, torn)

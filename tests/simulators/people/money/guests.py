@@ -97,6 +97,12 @@ def void_sale(festival: Festival, step: Step) -> None:
             festival.truth.add(person.guest, Flow.GOODS, station.name, -deal.amount).deposit = -deal.deposit
             deal.voids.append(person.guest.deals[-1])
             deal.is_voided_off_chip = True
+        elif is_notice(screen, TapNotice.STILL_TO_PAY):  # Undoing a large return takes several taps, so staff give up.
+            first = person.guest.deals[-1]
+            while station.checkout.machine.partial is not None:
+                counters.enter(station, Cancel())
+            festival.truth.add(person.guest, Flow.GOODS, station.name, -first.cents)
+            first.deposit, first.is_voided_off_chip = 0, True
 
 
 @action
