@@ -5,12 +5,15 @@ arrived for it, and none is left of a cash payout that the till never synced. Ei
 """
 
 import hashlib
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Collection, Iterator
+from typing import NamedTuple
 
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.lost_tills import find_lost_tills
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.views.adjusting.search import find_decided
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
@@ -40,6 +43,38 @@ def possible_replacements(views: DeviceViews) -> Iterator[ManagerAdjustment]:
             yield body
 
 
+class UnpaidCredits(NamedTuple):
+    """The lost tills' credits that may be no new payment (spec/adjustments.md, "Unpaid credits")."""
+
+    uncounted: list[ManagerAdjustment]
+    lacking: dict[ManagerAdjustment, int]
+    """Those that the count lacks, each with the amount to cancel."""
+
+
+def find_unpaid_credits(holdings: Holdings, only: Collection[bytes] | None = None) -> UnpaidCredits:
+    def is_undecided_credit(posted: ManagerAdjustment) -> bool:
+        return posted.number == 1 and posted.top_ups_minor > 0 and posted.gap != UNFINISHED_TOP_UP
+
+    cards, found = holdings.views.cards, UnpaidCredits([], {})
+    if not any(is_undecided_credit(signed.body) for signed in cards.adjustments(Reason.MISSING_TAPS, only=only)):
+        return found  # So that a wristband's page reads no other account.
+    decided = find_decided(holdings, is_undecided_credit)
+    shortages = Shortages(holdings)
+    doubted = {posted: taps.maybe_unpaid_minor for taps, posted in decided if taps.maybe_unpaid_minor}
+    doubted_minor = Counter[int | None]()
+    for posted, unpaid_minor in doubted.items():
+        doubted_minor[shortages.count_of(posted)] += unpaid_minor
+    for posted, unpaid_minor in doubted.items():
+        if cards.account(posted.card).balance_minor < unpaid_minor or (only is not None and posted.card not in only):
+            continue
+        if (shortage_minor := shortages.beside(posted)) is None:
+            found.uncounted.append(posted)
+        # If only some of them are lacking, the count does not say which.
+        elif is_short_by(shortage_minor, doubted_minor[shortages.count_of(posted)]):
+            found.lacking[posted] = unpaid_minor
+    return found
+
+
 class Shortages:
     """Compares the counted money with the logs and the adjustments in effect."""
 
@@ -60,6 +95,10 @@ class Shortages:
         if adjustment.top_ups_minor < 0 or any(night.awaits_takings for night in nights):
             return None
         return sum(night.reconstructed_minor - (night.taken_minor or 0) for night in nights)
+
+    def count_of(self, adjustment: ManagerAdjustment) -> int | None:
+        """Return the serial of the trader's till whose count covers an adjustment, or None for the totals."""
+        return adjustment.serial if self._is_at_trader(adjustment) else None
 
     def _organisers_minor(self) -> int | None:
         if (totals := self._views.takings.latest()) is None:

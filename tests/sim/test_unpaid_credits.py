@@ -9,6 +9,8 @@ from gateway.settlement.journal.reading import read_journal
 from mesh.office.adjustments.manual import Party, PartyType, plan_correction
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
+from mesh.office.payouts.holds import ClaimHold
+from mesh.office.payouts.planning import plan_run
 from mesh.office.tickets.books import Fate
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.figures import amount_due
@@ -95,6 +97,37 @@ def test_credit_is_a_risk_until_the_count(name):
         assert risks[adjustment_id(credit)] == credit.top_ups_minor
         confirm_and_count(festival)
         assert not any(read_journal(festival.office).risks.values())
+
+
+@pytest.mark.parametrize("tills", [OWN_TILLS, ""], ids=["organiser's", "trader's"])
+@pytest.mark.parametrize("is_paid", [False, True], ids=["unpaid", "paid"])
+def test_run_waits_for_the_count_and_its_outcome(is_paid, tills):
+    def paid():
+        return [payment.payable.amount_minor for payment in plan_run(festival.office, festival.claims).payments]
+
+    with after(f"{tills} {PAIRS['completion_and_sync'][is_paid]} lose@B buy@C=2 claim") as festival:
+        closing.gather(festival)
+        adjustments.assign_traders(festival)
+        play(festival, "confirm_outcomes")
+        assert [held.reasons for held in plan_run(festival.office, festival.claims).held] == [
+            (ClaimHold.UNCOUNTED_CREDIT,)
+        ]
+        confirm_and_count(festival)
+        assert paid() == [48_00] * is_paid
+        play(festival, "confirm_outcomes")
+        assert paid() == [48_00 if is_paid else 28_00]
+
+
+@pytest.mark.parametrize("tills", [OWN_TILLS, ""], ids=["organiser's", "trader's"])
+@pytest.mark.parametrize(("pocketed", "balance"), [("", 45), ("pocket_cash@B=5", 5)], ids=["covered", "short"])
+def test_rejected_top_up_is_accepted_if_the_count_has_its_money(pocketed, balance, tills):
+    story = f"{tills} Bob.top_up steal@C revoke partition@B Bob.top_up@B=40 {pocketed} lose@B Bob.buy=5"
+    with after(story) as festival:
+        confirm_and_count(festival)
+        assert payable(festival) == 5
+        play(festival, "confirm_outcomes")
+        assert payable(festival) == balance
+        assert not festival.violations
 
 
 def test_row_says_that_the_credit_may_be_no_payment():

@@ -91,6 +91,10 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "guest whether a wristband was replaced. Reject a claim for the old one. If that was used or paid out since, "
         "deduct the amount from the new one, less the cap on copies. Then 'choose' any other claim."
     ),
+    ClaimHold.UNCOUNTED_CREDIT: ListClaims().offer(
+        "Enter the totals, or what a trader's lost till took, and resolve the open items again. "
+        "If that money cannot be counted, 'choose' the claim to pay all of it."
+    ),
     ClaimHold.RETURNED: advise(
         "The guest can claim again. Otherwise ",
         ListClaims().phrase("see '{}', and use 'tapmesh payouts retry'", "choose 'Pay again'"),

@@ -28,6 +28,7 @@ from mesh.messages import _, join, sentences
 from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.carry_over import carry_over_outcomes
 from mesh.office.closing.cases import case_outcomes
+from mesh.office.closing.covered_credits import covered_credit_outcomes
 from mesh.office.closing.cups_after_cutoff import cup_outcomes
 from mesh.office.closing.held_balances import stale_outcomes, stand_in_outcomes, ticket_outcomes
 from mesh.office.closing.hidden_sales import hidden_sales_outcomes
@@ -74,6 +75,7 @@ _AFTER_THE_END: Final[Sequence[_Drafter]] = (
     owed_rest_outcomes,
     reservation_outcomes,
     unpaid_credit_outcomes,
+    covered_credit_outcomes,
     case_outcomes,
     hidden_sales_outcomes,
     ticket_outcomes,

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from mesh.messages import _
 from mesh.office.approvals import find_open_approvals, may_be_paid_out
+from mesh.office.lost_till_money import find_unpaid_credits
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.doubted_claims import find_possible_doubles, find_possible_thefts
 from mesh.office.payouts.payee import find_fault
@@ -45,6 +46,7 @@ class ClaimHold(StrEnum):
     LOST_WRISTBAND = "lost_wristband"
     MISSING_REGISTER = "missing_register"
     POSSIBLE_REPLACEMENT = "possible_replacement"
+    UNCOUNTED_CREDIT = "uncounted_credit"
     RETURNED = "returned"
     UNDECIDED_CHARGE = "undecided_charge"
     OVERCHARGED = "overcharged"
@@ -72,6 +74,7 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.LOST_WRISTBAND: _("the wristband was reported lost, so a claim may be a finder's"),
     ClaimHold.MISSING_REGISTER: _("a register is missing, so a claim on the guest page may be a thief's"),
     ClaimHold.POSSIBLE_REPLACEMENT: _("a lost till may have replaced a wristband, so this balance may exist twice"),
+    ClaimHold.UNCOUNTED_CREDIT: _("a lost till's credit may repeat money that the guest already had"),
     ClaimHold.RETURNED: _("the bank returned or dropped the transfer"),
     ClaimHold.UNDECIDED_CHARGE: _("this part of the balance was already spent with a previous wristband"),
     ClaimHold.OVERCHARGED: _(
@@ -174,7 +177,9 @@ class HoldFinder:
         self._plain = PlainBalances(views) if only is None else None
         self._claimed = claimed
         claims = {wristband: stored for wristband, (stored, _status) in claimed.items()}
+        unpaid = find_unpaid_credits(holdings, None if only is None else [only])
         self._doubted = {
+            ClaimHold.UNCOUNTED_CREDIT: {posted.card for posted in (*unpaid.uncounted, *unpaid.lacking)},
             ClaimHold.MISSING_REGISTER: set(find_possible_thefts(holdings, claims, unix_ms())),
             ClaimHold.POSSIBLE_REPLACEMENT: set(find_possible_doubles(holdings, claims)),
         }

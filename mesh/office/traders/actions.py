@@ -268,8 +268,10 @@ async def _sign_takings(
     lines = [*preamble, f"{trader} is charged {money(taken_minor)} for credits of {money(credit_minor)}."]
     if shortfall_minor > 0:
         lines.append(f"The organiser bears the other {money(shortfall_minor)}.")
+        lines.append("Resolve the open items again before you pay the guests: that may take some of it back.")
     if shortfall_minor < 0 and any(till.credits.rejected_minor for till in taken):
-        lines.append("So guests paid for rejected top-ups. A payout run lists their claims, and how to accept them.")
+        lines.append("So guests paid for rejected top-ups. If this covers them all, resolve the open items again.")
+        lines.append("A payout run lists the claims that remain, and how to accept them.")
     if taken_minor > credit_minor:
         lines.append("That is more than wristbands show. Check that it leaves out sales, the float and synced top-ups.")
     review(lines)

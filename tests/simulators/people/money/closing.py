@@ -41,6 +41,8 @@ from tests.simulators.people.truth import Flow, Wristband
 
 _NO_STEP: Final = Step("")
 _ROUNDS_MAX: Final = 4
+_AWAIT_CHOICE: Final = {ClaimHold.LOST_WRISTBAND, ClaimHold.POSSIBLE_REPLACEMENT, ClaimHold.UNCOUNTED_CREDIT}
+"""The treasurer counts last, which is the worse order for the venue."""
 
 
 def gather(festival: Festival) -> None:
@@ -177,7 +179,7 @@ def _follow_up_claims(festival: Festival) -> None:
     for held in plan_run(festival.office, festival.claims).held:
         if ClaimHold.POSSIBLE_REPLACEMENT in held.reasons and treasurer.is_credited_anew(festival, held.wristband):
             _dismiss_replaced(festival, held.wristband)
-        elif {ClaimHold.LOST_WRISTBAND, ClaimHold.POSSIBLE_REPLACEMENT}.intersection(held.reasons):
+        elif _AWAIT_CHOICE.intersection(held.reasons):
             _choose_claim(festival, held)
 
 
