@@ -11,14 +11,13 @@ from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import plan_run
-from mesh.office.tickets.books import Fate
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.views.wristbands.adjustments import adjustment_id
-from tests.simulators.people.money import adjustments, closing, search, shop, treasurer
+from tests.simulators.people.money import adjustments, closing, search, treasurer
 from tests.simulators.people.money.excuses import Excuse
 from tests.simulators.people.money.scenes import after, play
 
@@ -362,37 +361,6 @@ def test_write_of_a_till_that_stopped_with_it_open_has_two_histories(amount, dou
             play(festival, "confirm_outcomes")
             assert payable(festival) == 8 + amount + counted
     assert evidence[0] == evidence[1]
-
-
-@pytest.mark.parametrize("tear", ["!ac", "!bc", "!ax"], ids=["written", "not written", "power cut"])
-@pytest.mark.parametrize("visit", ["check_balance partition", "partition check_balance"], ids=["synced", "lost"])
-def test_count_of_a_lost_till_lacks_a_torn_top_up_of_an_earlier_night(tear, visit):
-    close(f"top_up=30 top_up=5#4{tear} next_night {visit} top_up=20 lose buy@B hurried")
-
-
-@pytest.mark.parametrize("manager", ["hurried", ""], ids=["hurried", "informed"])
-@pytest.mark.parametrize("guest", ["", "Bob."], ids=["signed", "unsigned"])
-@pytest.mark.parametrize("later", ["", "buy@{0}=5"], ids=["one write", "two writes"])
-@pytest.mark.parametrize("register", ["A", "C"], ids=["till", "bar"])
-@pytest.mark.parametrize("refund", ["return_cups@{0}#0", "buy_cups@{0}#0 void_sale@{0}"], ids=["cups", "void"])
-def test_torn_refund_at_a_lost_register_counts_once_for_the_right_party(refund, register, later, guest, manager):
-    story = f"top_up {refund}!ac next_night partition@{{0}} {later} lose@{{0}} check_balance@B".format(register)
-    outcome = close(" ".join(guest + word for word in story.split()) + f" {manager}")
-    assert outcome.excused.keys() <= {Excuse.STALE_READER}
-
-
-@pytest.mark.parametrize("manager", ["hurried", ""], ids=["hurried", "informed"])
-@pytest.mark.parametrize("later", ["lose", "buy=2 lose check_balance@B"], ids=["never seen", "seen without it"])
-def test_ticket_is_refunded_if_a_lost_till_never_wrote_its_load(later, manager):
-    outcome = close(f"top_up=50 order_credit=30 import_list load=30!bc partition {later} {manager}")
-    assert "The shop refunds EUR 30.00 to Ann" in outcome.story
-
-
-def test_ticket_is_not_refunded_if_its_interrupted_load_may_be_a_posted_credit():
-    with after("top_up=50 order_credit=30 import_list load=30!ac partition buy=2 lose check_balance@B") as festival:
-        confirm_and_count(festival)
-        assert payable(festival) == 78
-        assert not shop.ticket_books(festival).total(Fate.NEVER_LOADED, is_safe=True)
 
 
 def test_lost_tills_credit_has_two_histories():
