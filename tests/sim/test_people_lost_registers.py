@@ -4,10 +4,11 @@ import pytest
 
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.reading import read_journal
+from mesh.office.closing.open_items import Risk
 from mesh.payments.views.adjusting.search import TapSearch
-from tests.simulators.people.money import search
+from tests.simulators.people.money import adjustments, closing, search
 from tests.simulators.people.money.festival import Assertion
-from tests.simulators.people.money.scenes import after
+from tests.simulators.people.money.scenes import after, play
 
 LOST_TOP_UP = "place_register#3 place_register@B#3 top_up@B=40 partition top_up=50 lose"
 TWO_REVOKED_TILLS = (
@@ -64,3 +65,21 @@ def test_replacement_that_shares_a_gap_with_a_ticket_load_counts_as_ticket_credi
     story = "top_up order_credit import_list partition lose_wristband ask_at_till load buy@B lose"
     outcome = search.run_history(search.parse_history(story))
     assert not outcome.violations, f"\n{outcome}"
+
+
+def test_sale_beside_an_unseen_move_has_two_histories():
+    """The office moves a bar to another trader. A courier brings the news before its last sale, or nobody does."""
+    evidence, sellers = [], []
+    for news in ("courier@C#1", ""):
+        story = f"place_register@C top_up=50 buy@C partition@C move_register@C#2 {news} buy@C=5 lose@C check_balance"
+        with after(story) as festival:
+            closing.gather(festival)
+            adjustments.assign_traders(festival)
+            play(festival, "confirm_outcomes")
+            sellers.append(festival.truth.guests[0].deals[-1].trader)
+            evidence.append(
+                [(signed.body.amounts, signed.body.bar) for signed in festival.office.views.cards.adjustments()]
+            )
+            assert read_journal(festival.office).risks[Risk.GUESSED] == 5_00
+    assert evidence[0] == evidence[1]
+    assert sellers == ["Ben", "Marie"]

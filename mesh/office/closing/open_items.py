@@ -26,7 +26,7 @@ from mesh.office.closing.reservations import reservation_id
 from mesh.office.closing.untrusted_sales import withheld_sales
 from mesh.office.payouts.planning import event_config
 from mesh.office.traders.book import TraderBook
-from mesh.office.traders.gap_nights import has_changed_hands
+from mesh.office.traders.gap_nights import has_changed_hands, may_have_moved
 from mesh.office.traders.lost_tills import LostTill, find_lost_tills
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
 from mesh.payments.entries.takings import TillNight
@@ -154,7 +154,7 @@ def _tap_risks(holdings: Holdings, decided: Iterable[tuple[UnpostedTaps, Manager
         if posted.wristband_minor != taps.draft.wristband_minor + taps.balance_sync_minor:  # Or else it was credited.
             yield _adjusted(Risk.REJECTED, posted, taps.balance_sync_minor)
         payouts_minor = max(0, -posted.top_ups_minor)  # These may have been sales.
-        if taps.is_party_guessed or has_changed_hands(views, book, taps):
+        if taps.is_party_guessed or has_changed_hands(views, book, taps) or may_have_moved(views, book, taps):
             yield _adjusted(Risk.GUESSED, posted, abs(posted.sales_minor) + payouts_minor)
     for correction in withheld_sales(holdings):
         yield _adjusted(Risk.REJECTED, correction, -correction.trader_minor)

@@ -14,6 +14,8 @@ from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import lost_devices
 from mesh.payments.views.tickets.duplicates import holders_of
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.balance import direct_amounts
 from mesh.payments.views.wristbands.payouts import paid_out_minor
 
 OWNERS_DAYS: Final = 28
@@ -56,7 +58,7 @@ def find_possible_doubles(holdings: Holdings, claims: Mapping[bytes, StoredClaim
         return
     shortages = Shortages(holdings)
     accounts = {card: views.cards.account(card) for card in claims}
-    final_minor = {card: account.balance_minor + paid_out_minor(account.payouts) for card, account in accounts.items()}
+    movable_minor = {card: _movable_amounts(account) for card, account in accounts.items()}
     # A wristband that began with such a credit itself is a new one, as with two children who each got 20.00.
     newer = {credit.card for credit in first_credits}
     lost = {key_id(device.log_key) for device, _since in lost_devices(holdings)}
@@ -66,7 +68,7 @@ def find_possible_doubles(holdings: Holdings, claims: Mapping[bytes, StoredClaim
         unpaid_minor = credit.top_ups_minor if shortage_minor is None else min(shortage_minor, credit.top_ups_minor)
         new = holders_of(views.cards, credit.card)[-1]
         older = [card for card in claims if card not in {new, *newer}]
-        equal = [card for card in older if final_minor[card] == credit.top_ups_minor]
+        equal = [card for card in older if credit.top_ups_minor in movable_minor[card]]
         account = destination(claims[new].claim) if new in claims else None
         same_account = [card for card in older if account and destination(claims[card].claim) == account]
         twin = next((card for card in equal if card in same_account), None)
@@ -78,3 +80,9 @@ def find_possible_doubles(holdings: Holdings, claims: Mapping[bytes, StoredClaim
             yield twin if accounts[twin].balance_minor else new
         elif unpaid_minor > config.caps.copy_minor:
             yield from (*equal, *same_account, new)  # The lost till may have served the old one first.
+
+
+def _movable_amounts(account: WristbandAccount) -> tuple[int, int]:
+    """Return the balance before bank payouts, with and without what the office did: the till may not have heard."""
+    final_minor = account.balance_minor + paid_out_minor(account.payouts)
+    return final_minor, final_minor - sum(direct_amounts(account))

@@ -29,6 +29,13 @@ def bars_in_night(views: DeviceViews, register: DeviceCertificate, night: int = 
     return [bar for number, bar in stated if number == night] or [bar for number, bar in stated if number < night][-1:]
 
 
+def bar_of_gap(views: DeviceViews, register: DeviceCertificate, night: int) -> str:
+    """Return the last bar of a night. A gap's night is a guess, and may precede the register's first."""
+    logs = money_logs_by_id(views.closes.logs(register.serial), views.closes.geneses)
+    first_night = min((stated_night(log.genesis) or 1 for log in logs), default=night)
+    return bars_in_night(views, register, max(night, first_night))[-1]
+
+
 def adjusted_bar(views: DeviceViews, register: DeviceCertificate, adjustment: ManagerAdjustment) -> str:
     """Return the bar at which an adjustment counts: the one that it names, or else the first of its night."""
     if adjustment.bar:

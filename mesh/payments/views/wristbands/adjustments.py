@@ -194,11 +194,18 @@ def settled_records(account: WristbandAccount) -> set[bytes]:
 
 
 def posted_top_ups_minor(account: WristbandAccount) -> int:
-    """Sum the lost and untrusted top-ups that adjustments have credited."""
+    """Sum the lost and untrusted top-ups that adjustments have credited, and that a top-up credit may be for."""
     bodies = [signed.body for signed in account.adjustments]
+    if rules_of(account.rules).attributes_lost_taps:
+        stated = {signed.body.amount_minor for signed in account.top_up_credits}
+        bodies = [body for body in bodies if _has_several_writes(body) or body.wristband_minor in stated]
     lost = (body.top_ups_minor for body in bodies if body.reason is Reason.MISSING_TAPS)
     untrusted = (body.wristband_minor for body in bodies if body.reason is Reason.UNTRUSTED_TAP)
     return sum(max(0, amount_minor) for amount_minor in (*lost, *untrusted))
+
+
+def _has_several_writes(body: ManagerAdjustment) -> bool:
+    return body.gap is not None and body.gap.first_seq < body.gap.last_seq
 
 
 def adjustment_id(adjustment: ManagerAdjustment) -> str:

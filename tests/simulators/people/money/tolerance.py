@@ -9,10 +9,11 @@ from mesh.office.closing.open_items import Risk
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record
 from mesh.payments.views.night.cases import HeldCases
+from mesh.payments.views.workplaces import bars_in_night
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from tests.simulators.people.money.excuses import Doubted, Excuse, Margin
 from tests.simulators.people.money.festival import Assertion, Festival
-from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, Wristband, euros, total
+from tests.simulators.people.truth import SELLERS, Bounds, Deal, Flow, Guest, Wristband, euros, total
 from tests.simulators.people.venue import CUP_DEPOSIT
 
 
@@ -192,6 +193,7 @@ class Tolerance:
         own_gaps = {deal.wristband for deal in untrusted if not deal.trader or deal.deposit}
         return {  # Of a deal's several excuses, the last counts.
             **{deal: Excuse.UNKNOWN_SELLER for deal in untrusted if deal.wristband in own_gaps},
+            **{deal: Excuse.UNKNOWN_SELLER for deal, stated in self._moved_unseen().items() if not stated},
             **self.cancelled_in_doubt(deals),
             **self.forgeries(deals),
             **self.unproven(deals),
@@ -227,7 +229,19 @@ class Tolerance:
             missing = [tap for tap in guest.deals if tap.wristband is band and tap.states and self._is_missing(tap)]
             if {trader} < {tap.trader for tap in missing}:
                 cents += sum(abs(tap.amount) for tap in missing)
-        return cents
+        return cents + sum(
+            deal.size for deal, stated in self._moved_unseen().items() if trader in {deal.trader, stated}
+        )
+
+    def _moved_unseen(self) -> dict[Deal, str]:
+        """Map the lost taps of a register that moved without the office knowing to the seller at its earlier bar."""
+        missing = {device.name: device.certificate for device in self._festival.missing}
+        moved = {}
+        for deal in self.without_receipt(deal for deal in self._truth.deals() if deal.place in missing):
+            bar = bars_in_night(self._festival.office.views, missing[deal.place])[-1] or missing[deal.place].name
+            if self._is_missing(deal) and SELLERS.get(bar, bar) != deal.trader:
+                moved[deal] = SELLERS.get(bar, bar)
+        return moved
 
     def _is_missing(self, deal: Deal) -> bool:
         return deal.is_guessed or not self._truth.knowledge.knows(self._office, deal.moment)
