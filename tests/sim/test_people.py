@@ -316,7 +316,7 @@ def test_many_seeds(seed):
 
 @pytest.mark.full
 @pytest.mark.parametrize(
-    "seed", [400084, 470055, 470078, 472187, 475076, 477077, 477260, 478358, 479078, 479123, 479133]
+    "seed", [400084, 470055, 470078, 472187, 475076, 477077, 477260, 478358, 479078, 479123, 479133, 480003]
 )
 def test_seed_that_has_failed(seed):
     assert_no_violation(draw_history(seed))

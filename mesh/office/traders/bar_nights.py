@@ -41,7 +41,7 @@ from mesh.payments.views.night.wristbands import TapReader, WristbandFindings, e
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.sales.log_order import money_logs_by_id
 from mesh.payments.views.workplaces import adjusted_bar, bars_in_night
-from mesh.payments.views.wristbands.adjustments import adjustment_id
+from mesh.payments.views.wristbands.adjustments import accepted_records, adjustment_id
 from mesh.values import replace
 
 
@@ -82,10 +82,8 @@ class BarNightReader:
         self._obsolete = [
             adjustment for adjustment in self.adjustments if is_stale_correction(holdings.views, adjustment.body)
         ]
-        about_untrusted = (
-            adjustment.body for adjustment in self.adjustments if adjustment.body.reason is Reason.UNTRUSTED_TAP
-        )
-        self._accepted = {body.subject for body in about_untrusted if body.wristband_minor}  # Zero rejects the tap.
+        decided = {signed.body.card for signed in holdings.views.cards.adjustments(Reason.UNTRUSTED_TAP)}
+        self._accepted = {record for card in decided for record in accepted_records(holdings.views.cards.account(card))}
         self._adjusted = defaultdict[tuple[int | None, int], list[NightAdjustment]](list)
         for adjustment in (*self.adjustments, *credit_adjustments(holdings.views, index.newest)):
             if adjustment.body.sales_minor or adjustment.body.top_ups_minor:

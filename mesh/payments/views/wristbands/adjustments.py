@@ -193,6 +193,13 @@ def settled_records(account: WristbandAccount) -> set[bytes]:
     return {signed.body.subject for signed in account.adjustments if signed.body.reason is Reason.UNTRUSTED_TAP}
 
 
+def accepted_records(account: WristbandAccount) -> set[bytes]:
+    """Return those of them that were accepted. A signed amount of zero rejects a tap, but a forgiven debit does not."""
+    in_effect = {signed.entry_id for signed in account.adjustments}
+    bodies = (signed.body for signed in signed_adjustments(account.claims) if signed.entry_id in in_effect)
+    return {body.subject for body in bodies if body.reason is Reason.UNTRUSTED_TAP and body.wristband_minor}
+
+
 def posted_top_ups_minor(account: WristbandAccount) -> int:
     """Sum the lost and untrusted top-ups that adjustments have credited, and that a top-up credit may be for."""
     bodies = [signed.body for signed in account.adjustments]

@@ -299,7 +299,9 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
         return
     _vouch_for_moves(festival, doubted)
     real = [one for one in doubted if one.states and not one.is_cancelled and not festival.unprovable([one])]
-    if real and all(not one.by_owner and festival.venue.knowledge.knows(office, one.moment) for one in doubted):
+    are_thefts = all(not one.by_owner and festival.venue.knowledge.knows(office, one.moment) for one in doubted)
+    # A trader gets back the cash that its till paid to a thief only if that payout is accepted.
+    if real and are_thefts and not any(one.flow is Flow.MONEY and one.trader for one in real):
         festival.adjust(f"adjust missing-taps {band.name} reject", partial(plan, verdict=Verdict.REJECT))
         return
     places, flows = {deal.place for deal in real}, {deal.flow for deal in real}
