@@ -248,6 +248,7 @@ def test_many_seeds(seed):
         pytest.param(477390, id="lapsed_refund_is_charged_to_the_replacement"),
         pytest.param(478391, id="void_of_a_large_return_is_given_up"),
         pytest.param(479083, id="corrected_wristband_still_equals_its_replacement"),
+        pytest.param(481042, id="restart_opens_its_control_log_once"),
         pytest.param(600029, id="clone_beside_a_posted_top_up"),
         pytest.param(600203, id="reimbursed_replacement_pays_its_charge"),
     ],

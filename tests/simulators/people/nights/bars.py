@@ -78,6 +78,7 @@ class Bar(Station):
         return self.node.quotas.usage(self.certificate, lane)
 
     async def open_lane(self, lane: Lane) -> None:
+        self.flush()  # An earlier append may be about to open it.
         if self.head(lane) is None:
             self.process.append_genesis(lane)
             self.flush()
