@@ -18,6 +18,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.workplaces import adjusted_bar
+from mesh.payments.views.wristbands.account import WristbandAccount
 
 
 def is_short_by(shortage_minor: int, amount_minor: int) -> bool:
@@ -60,7 +61,11 @@ def find_unpaid_credits(holdings: Holdings, only: Collection[bytes] | None = Non
         return found  # So that a wristband's page reads no other account.
     decided = find_decided(holdings, is_undecided_credit)
     shortages = Shortages(holdings)
-    doubted = {posted: taps.maybe_unpaid_minor for taps, posted in decided if taps.maybe_unpaid_minor}
+    doubted = {
+        posted: taps.maybe_unpaid_minor
+        for taps, posted in decided
+        if taps.maybe_unpaid_minor > _corrected_minor(cards.account(posted.card), posted.serial)
+    }
     doubted_minor = Counter[int | None]()
     for posted, unpaid_minor in doubted.items():
         doubted_minor[shortages.count_of(posted)] += unpaid_minor
@@ -73,6 +78,12 @@ def find_unpaid_credits(holdings: Holdings, only: Collection[bytes] | None = Non
         elif is_short_by(shortage_minor, doubted_minor[shortages.count_of(posted)]):
             found.lacking[posted] = unpaid_minor
     return found
+
+
+def _corrected_minor(account: WristbandAccount, serial: int | None) -> int:
+    """Return what a manager has returned from this wristband to that till."""
+    corrections = (signed.body for signed in account.adjustments if signed.body.reason is Reason.CORRECTION)
+    return max(0, -sum(body.top_ups_minor for body in corrections if body.serial == serial))
 
 
 class Shortages:

@@ -201,7 +201,8 @@ def test_dead_tills_balance_sync_counts_as_a_top_up_until_it_is_corrected(event)
     event.revoke_bar_a()
     assert "SEPA transfers" not in event.command("payouts", "run", "--allow-missing-taps")
     event.command("adjust", "missing-taps", "--decide=accept")
-    assert "SEPA transfers 1 EUR 189.00" in event.command("payouts", "run")
+    preview = event.command("payouts", "run")
+    assert "SEPA transfers" not in preview and "EUR 189.00" in preview and "may repeat money" in preview
     parties = f"--from=wristband:{event.number}", "--to=till:Bar A"
     event.command("adjust", "correct", "10", *parties, "--replaces=none", "--note=a sync")
     assert "SEPA transfers 1 EUR 179.00" in event.command("payouts", "run")
